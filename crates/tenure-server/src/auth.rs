@@ -7,10 +7,8 @@ mod tokens;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use tenure_replica::effect::Failure;
-use tenure_state::applied::AuthSettings;
 use tenure_state::refusal::Refusal;
 use tonic::codegen::http::{Extensions, HeaderMap};
 
@@ -19,15 +17,13 @@ pub(crate) use self::passwords::{PASSWORD_LEN_MAX, Passwords};
 use self::recovery::Recovery;
 pub(crate) use self::tokens::Tokens;
 use self::tokens::hash_of;
-use crate::handle::Handle;
-
-/// The name in the verified certificate of the client, as an extension of its requests.
-#[derive(Clone, Debug)]
-pub(crate) struct CertifiedName(pub(crate) Arc<str>);
+use crate::driver::auth_settings::SharedAuthSettings;
+use crate::driver::handle::Handle;
+use crate::tls::CertifiedName;
 
 /// All that is needed to authenticate clients. Shared by all services.
 pub(crate) struct Auth {
-    settings: Settings,
+    settings: SharedAuthSettings,
     pub(crate) passwords: Passwords,
     pub(crate) tokens: Tokens,
     /// Replaces the other tokens, if it is configured.
@@ -37,7 +33,7 @@ pub(crate) struct Auth {
 
 impl Auth {
     pub(crate) fn new(
-        settings: Settings,
+        settings: SharedAuthSettings,
         passwords: Passwords,
         tokens: Tokens,
         jwt: Option<Jwt>,
@@ -80,28 +76,6 @@ fn token(headers: &HeaderMap) -> Result<Option<&str>, Refusal> {
     Ok(Some(bare.map_or(text, |(_, token)| token.trim())).filter(|token| !token.is_empty()))
 }
 
-/// Whether users must log in, and the number of the last change of users and roles. The loop updates it. Every request reads it, so it uses
-/// no lock.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Settings(Arc<AtomicU64>);
-
-impl Settings {
-    /// Returns whether users must log in from now on.
-    pub(crate) fn tell(&self, settings: AuthSettings) -> bool {
-        let packed = settings.revision << 1 | u64::from(settings.enabled);
-        self.0.swap(packed, Ordering::Relaxed) & 1 == 0 && settings.enabled
-    }
-
-    pub(crate) fn is_enabled(&self) -> bool {
-        self.get().enabled
-    }
-
-    fn get(&self) -> AuthSettings {
-        let packed = self.0.load(Ordering::Relaxed);
-        AuthSettings { enabled: packed & 1 == 1, revision: packed >> 1 }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -121,15 +95,5 @@ mod tests {
         }
         assert_eq!(token(&header("token", "")).expect("it is text"), None);
         assert_eq!(token(&HeaderMap::new()).expect("it is text"), None);
-    }
-
-    #[test]
-    fn settings_are_read_as_they_were_told() {
-        let settings = Settings::default();
-        for told in
-            [AuthSettings { enabled: true, revision: 7 }, AuthSettings { enabled: false, revision: 8 }]
-        {
-            assert_eq!((settings.tell(told), settings.get()), (told.enabled, told));
-        }
     }
 }

@@ -1,8 +1,11 @@
-//! The way of every call to its service, from gRPC or from the JSON gateway. It applies the limits on memory, and counts and times the
-//! call, also for its client, and logs its end. It finds messages by their frames and results by their trailers.
+//! Middleware between the HTTP layer and the gRPC services. Every call passes through it, from gRPC or from the JSON gateway.
+//!
+//! It enforces the memory limits, updates the metrics and the counters of the client, and logs the end of the call. It decodes no
+//! messages: it counts them by their gRPC length prefixes, and reads the result from the trailers.
 
 pub(crate) mod caller;
 pub(crate) mod class;
+pub(crate) mod deadline;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
 pub(crate) mod services;
@@ -26,8 +29,8 @@ use self::caller::{Caller, Connection};
 use self::request_memory::{RequestMemory, Share};
 use self::response_memory::{Delivery, Held, Reading};
 use self::services::Services;
-use crate::metrics::Metrics;
-use crate::metrics::grpc::{CANCELED, Kind, METHODS, UNKNOWN};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::grpc::{CANCELED, Kind, METHODS, UNKNOWN};
 
 /// Marks the response to a read-only transaction, in its extensions.
 #[derive(Clone, Copy)]

@@ -1,4 +1,4 @@
-//! The only file that reads the time for the replica.
+//! The monotonic clock and the wall clock. The replica never reads a clock, so the main loop reads these and passes the time to it.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -14,21 +14,23 @@ use tenure_state::ids::MemberId;
 use tenure_state::members::Member;
 use tenure_storage::{Fresh, Layout};
 
-use crate::identity::Identity;
+use self::identity::Identity;
 
 mod as_etcd;
 mod auth;
 mod flags;
 mod help;
+pub mod identity;
 mod parse;
 mod resolve;
 mod settings;
 mod tls;
+pub mod url;
 
 pub use auth::{AuthConfig, JwtConfig};
 pub use help::{Offer, help, offers, version};
 
-pub use crate::url::{Host, ListenUrl};
+pub use self::url::{Host, ListenUrl};
 #[cfg(test)]
 pub(crate) use tls::CLIENTS;
 pub(crate) use tls::MEMBERS;
@@ -156,7 +158,7 @@ pub struct LogConfig {
     pub level: tracing::Level,
     pub format: LogFormat,
     pub outputs: Vec<LogOutput>,
-    /// Whether to add the [lines of etcd](crate::logging::ETCD).
+    /// Whether to add the [lines of etcd](crate::telemetry::logging::ETCD).
     pub has_etcd_lines: bool,
 }
 
@@ -384,7 +386,7 @@ pub(crate) fn member_id(peer_urls: &[String], salt: &[u8]) -> MemberId {
 
 /// The peer URL in its normal form; `None` if it is invalid.
 pub(crate) fn peer_url(url: &str) -> Option<String> {
-    crate::url::peer_url(url).ok()
+    crate::config::url::peer_url(url).ok()
 }
 
 fn first_eight_bytes(parts: &[&[u8]]) -> u64 {

@@ -1,11 +1,26 @@
-//! The main loop: it collects inputs, lets the replica take a turn, and carries out the effects.
+//! The main loop, and the ways in which other threads talk to it.
 //!
-//! A turn runs on the thread that has an input for it, or on the loop's own thread, but never on two at once. All decisions are made in
-//! `tenure-replica`. The loop reads the clock after it has taken the last input of a turn.
+//! The loop owns the *replica*: the deterministic core of a member, which makes all decisions and does no I/O. In each *turn*, the loop
+//! collects the new inputs, reads the clock, passes both to the replica, and carries out the *effects* that it returns, such as disk
+//! writes and responses. A turn runs on the thread that has an input for it, or on the loop's own thread, but never on two at once.
+//!
+//! - Services send requests with a [`handle::Handle`]. [`to_loop`] has the messages.
+//! - The loop reaches the disk and other members through [`io`] and [`outgoing`].
+//! - [`published_status`], [`members`], [`leaderless`] and [`auth_settings`] have values that any thread can read without a request.
 
-pub(crate) mod gauge;
+pub(crate) mod auth_settings;
+pub(crate) mod denied_renewals;
+pub mod handle;
 pub(crate) mod io;
-mod last_words;
+pub(crate) mod leaderless;
+pub(crate) mod members;
+pub(crate) mod memory_gauge;
+pub(crate) mod missing_permission;
+pub(crate) mod outgoing;
+mod panic_report;
+pub(crate) mod pressure;
+pub(crate) mod published_status;
+pub(crate) mod to_loop;
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -24,20 +39,20 @@ use tenure_state::ids::Nanos;
 use tenure_state::{Denial, Need};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use self::gauge::Gauge;
+use self::auth_settings::SharedAuthSettings;
 use self::io::Io;
-use crate::auth;
-use crate::clients::Clients;
-use crate::clients::leases::LeaseOwners;
+use self::leaderless::LeaderlessSender;
+use self::members::MembersSender;
+use self::memory_gauge::MemoryGauge;
+use self::missing_permission::MissingPermission;
+use self::published_status::PublishedStatus;
+use self::to_loop::{Delivery, LoopResponse, ReplyQueue, ToLoop};
 use crate::clock::{self, Monotonic};
-use crate::glimpse::Glimpse;
-use crate::leaderless::TellLeaderless;
-use crate::lease_log::LeaseLog;
-use crate::log_limiter::LogLimiter;
-use crate::members::TellMembers;
-use crate::metrics::Metrics;
-use crate::missing_permission::MissingPermission;
-use crate::to_loop::{self, Answered, Delivery, Home, ToLoop};
+use crate::telemetry::clients::Clients;
+use crate::telemetry::clients::leases::LeaseOwners;
+use crate::telemetry::lease_log::LeaseLog;
+use crate::telemetry::log_limiter::LogLimiter;
+use crate::telemetry::metrics::Metrics;
 
 /// Maximum number of inputs per turn. It keeps turns short, so that new inputs do not delay work that is due.
 const TURN_INPUTS_MAX: usize = 2048;
@@ -52,10 +67,10 @@ type ByStream<V> = HashMap<StreamId, V, BuildHasherDefault<FxHasher>>;
 pub(crate) struct Driver<I> {
     pub(crate) replica: Replica,
     pub(crate) io: I,
-    pub(crate) members: TellMembers,
-    pub(crate) leaderless: TellLeaderless,
+    pub(crate) members: MembersSender,
+    pub(crate) leaderless: LeaderlessSender,
     pub(crate) lag: watch::Sender<Lag>,
-    pub(crate) auth: auth::Settings,
+    pub(crate) auth: SharedAuthSettings,
     pub(crate) clients: Arc<Clients>,
     pub(crate) refusal_log: Arc<LogLimiter>,
     /// Whether other members can connect without TLS.
@@ -63,8 +78,8 @@ pub(crate) struct Driver<I> {
     /// Why this member halted; `None` while it runs.
     pub(crate) halted: watch::Sender<Option<String>>,
     pub(crate) clock: Monotonic,
-    pub(crate) gauge: Gauge,
-    pub(crate) glimpse: Arc<Glimpse>,
+    pub(crate) gauge: MemoryGauge,
+    pub(crate) published_status: Arc<PublishedStatus>,
     pub(crate) metrics: Arc<Metrics>,
     /// Turns that apply entries and take longer than this are logged.
     pub(crate) warning_apply: Duration,
@@ -80,16 +95,17 @@ pub(crate) struct Driver<I> {
 
 /// A request that waits for its answer.
 struct Waiting {
-    answer: oneshot::Sender<Answered<Answer>>,
-    home: Option<Home>,
+    answer: oneshot::Sender<LoopResponse>,
+    reply_queue: Option<ReplyQueue>,
     missing: Option<MissingPermission>,
+    cache_wait: Duration,
 }
 
 struct Running<I> {
     driver: Driver<I>,
     waiting: ByTicket<Waiting>,
     /// The answers of this turn, grouped by the thread that they go to. There are only as many groups as serving threads.
-    deliveries: Vec<(Option<Home>, Vec<Delivery>)>,
+    deliveries: Vec<(Option<ReplyQueue>, Vec<Delivery>)>,
     streams: ByStream<mpsc::UnboundedSender<WatchOutput>>,
     inputs: Vec<Input>,
     lease_log: LeaseLog,
@@ -121,7 +137,7 @@ impl<I: Io> Driver<I> {
 
 impl<I: Io> Turns<ToLoop> for Running<I> {
     fn turn(&mut self, messages: &mut VecDeque<ToLoop>) -> Option<Pause> {
-        last_words::abort_on_panic(self.driver.replica.applying(), || {
+        panic_report::abort_on_panic(self.driver.replica.applying(), || {
             while self.inputs.len() < TURN_INPUTS_MAX
                 && let Some(message) = messages.pop_front()
             {
@@ -135,7 +151,7 @@ impl<I: Io> Turns<ToLoop> for Running<I> {
     }
 
     fn finish(mut self: Box<Self>) {
-        last_words::abort_on_panic(self.driver.replica.applying(), || {
+        panic_report::abort_on_panic(self.driver.replica.applying(), || {
             // Dropping the channels tells all waiting requests that there will be no answer.
             self.waiting.clear();
             self.streams.clear();
@@ -146,7 +162,7 @@ impl<I: Io> Turns<ToLoop> for Running<I> {
 
 impl<I: Io> Running<I> {
     fn step(&mut self) {
-        self.look_at_checkpoint();
+        self.report_checkpoint_lag();
         let now = self.driver.clock.now();
         let started = Instant::now();
         if self.date_at <= now {
@@ -161,7 +177,7 @@ impl<I: Io> Running<I> {
         let lag_before = self.driver.replica.lag();
         let effects = self.driver.replica.step(now, self.inputs.drain(..));
         let applied = self.driver.replica.state().applied() - applied;
-        self.driver.glimpse.take(&self.driver.replica);
+        self.driver.published_status.update(&self.driver.replica);
         self.driver.leaderless.after_turn(now, self.driver.replica.knows_leader());
         if self.driver.replica.lag() != lag_before {
             self.driver.lag.send_replace(self.driver.replica.lag());
@@ -180,7 +196,7 @@ impl<I: Io> Running<I> {
     }
 
     /// Tells the replica when the checkpoint falls too far behind or has caught up, before the replica sees the writes of this turn.
-    fn look_at_checkpoint(&mut self) {
+    fn report_checkpoint_lag(&mut self) {
         let full = self.driver.io.is_checkpoint_full();
         if std::mem::replace(&mut self.driver.is_checkpoint_full, full) != full {
             if full {
@@ -207,7 +223,7 @@ impl<I: Io> Running<I> {
     }
 
     /// Logs when the alarm NOSPACE goes on or off.
-    fn tell_of_space(&mut self) {
+    fn log_space_alarm(&mut self) {
         let state = self.driver.replica.state();
         let is_out = state.is_out_of_space();
         if std::mem::replace(&mut self.driver.is_out_of_space, is_out) == is_out {
@@ -254,7 +270,7 @@ impl<I: Io> Running<I> {
             metrics.slow_applies.inc();
             tracing::warn!(entries = applied, took = ?turn, "applying committed entries took long");
         }
-        self.tell_of_space();
+        self.log_space_alarm();
     }
 
     fn pause(&self) -> Pause {
@@ -269,8 +285,9 @@ impl<I: Io> Running<I> {
         match message {
             // The client gave up before the request was processed.
             ToLoop::Ask { answer, .. } if answer.is_closed() => {}
-            ToLoop::Ask { ticket, input, answer, home, missing } => {
-                self.waiting.insert(ticket, Waiting { answer, home, missing });
+            ToLoop::Ask { ticket, input, answer, reply_queue, missing } => {
+                self.waiting
+                    .insert(ticket, Waiting { answer, reply_queue, missing, cache_wait: Duration::ZERO });
                 self.inputs.push(input);
             }
             ToLoop::Tell(Input::Snapshot(snapshot)) if self.driver.io.is_snapshot_hollow() => {
@@ -289,7 +306,7 @@ impl<I: Io> Running<I> {
             }
             ToLoop::FromPeer { from, inputs, held: _ } => {
                 if self.driver.replica.state().was_removed(from) {
-                    return self.driver.io.turn_away(from);
+                    return self.driver.io.reject_removed(from);
                 }
                 self.inputs.extend(inputs);
             }
@@ -366,14 +383,16 @@ impl<I: Io> Running<I> {
         }
     }
 
-    fn report_cache_wait(&self, CacheWait { took, late }: &CacheWait) {
-        self.driver.glimpse.cache_waits.note(*took);
+    fn report_cache_wait(&mut self, CacheWait { ticket, took, late }: &CacheWait) {
         let took = Duration::from_nanos(took.0);
+        if let Some(waiting) = self.waiting.get_mut(ticket) {
+            waiting.cache_wait = took;
+        }
         self.driver.metrics.cache_wait.observe(took.as_secs_f64());
         let Some(cache) = late else { return };
         self.driver.metrics.cache_deadlines.inc();
         let (lease, details) = (cache.id, cache.details());
-        if let Some(left_out) = self.driver.refusal_log.worth_a_line(&format!("cache {lease}")) {
+        if let Some(left_out) = self.driver.refusal_log.should_log(&format!("cache {lease}")) {
             let prefix = String::from_utf8_lossy(details.cache_prefix.as_deref().unwrap_or_default());
             tracing::warn!(
                 %lease,
@@ -396,7 +415,7 @@ impl<I: Io> Running<I> {
     fn log_denial(&self, Denial { user, missing }: &Denial) {
         let missing = missing.as_ref().map(Need::to_string);
         let refusal = format!("{user} {}", missing.as_deref().unwrap_or_default());
-        let Some(left_out) = self.driver.refusal_log.worth_a_line(&refusal) else {
+        let Some(left_out) = self.driver.refusal_log.should_log(&refusal) else {
             return;
         };
         match missing {
@@ -412,24 +431,28 @@ impl<I: Io> Running<I> {
     }
 
     fn answer(&mut self, ticket: Ticket, header: Header, answer: Result<Answer, Failure>) {
-        let Some(Waiting { answer: waiting, home, .. }) = self.waiting.remove(&ticket) else { return };
-        let delivery = (waiting, answer.map(|answer| (header, answer)));
-        let same = |other: &Option<Home>| match (other, &home) {
-            (Some(other), Some(home)) => other.is(home),
+        let Some(Waiting { answer: waiting, reply_queue, cache_wait, .. }) = self.waiting.remove(&ticket)
+        else {
+            return;
+        };
+        let answered = answer.map(|answer| (header, answer));
+        let delivery = (waiting, LoopResponse { answered, cache_wait });
+        let same = |other: &Option<ReplyQueue>| match (other, &reply_queue) {
+            (Some(other), Some(reply_queue)) => other.is(reply_queue),
             (None, None) => true,
             _ => false,
         };
         match self.deliveries.iter_mut().find(|(other, _)| same(other)) {
             Some((_, batch)) => batch.push(delivery),
-            None => self.deliveries.push((home, vec![delivery])),
+            None => self.deliveries.push((reply_queue, vec![delivery])),
         }
     }
 
     /// Called after the turn, so that each thread is woken only once.
     fn deliver(&mut self) {
-        for (home, batch) in self.deliveries.drain(..) {
-            match home {
-                Some(home) => home.send(batch),
+        for (reply_queue, batch) in self.deliveries.drain(..) {
+            match reply_queue {
+                Some(reply_queue) => reply_queue.send(batch),
                 None => to_loop::deliver(batch),
             }
         }

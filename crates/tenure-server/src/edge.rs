@@ -1,4 +1,4 @@
-//! The APIs that the server offers, each in its own folder: [`etcd`] and [`tenure`]. This folder has what all APIs share: [`gate`] checks
+//! The gRPC APIs of the server, each in its own folder: [`etcd`] and [`tenure`]. This folder has what all APIs share: [`gate`] checks
 //! the metadata of each call, [`errors`] has the texts of all errors, and [`decoding`] and [`large`] handle large messages.
 //!
 //! A service makes no decisions. It converts the request, asks the replica through [`Handle`], and converts the response. No task is
@@ -6,7 +6,6 @@
 //! exception is [`reflection`], whose library spawns a task for each stream.
 
 mod admission;
-pub(crate) mod deadline;
 mod decoding;
 mod encoded_body;
 mod errors;
@@ -15,15 +14,11 @@ pub(crate) mod etcd;
 mod fake;
 mod gate;
 mod health;
-pub(crate) mod idleness;
 mod lag;
 pub(crate) mod large;
 mod leader;
-mod pacer;
 mod permission;
 mod reflection;
-pub(crate) mod renewers;
-mod rust_client;
 pub(crate) mod tenure;
 mod values;
 mod write_id;
@@ -39,7 +34,8 @@ use tenure_proto::etcdserverpb as pb;
 use tenure_replica::Lag;
 use tenure_replica::effect::{Header, Status as MemberStatus};
 use tenure_replica::input::Consistency;
-use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::ids::LeaseId;
+use tenure_state::refusal::Refusal;
 use tenure_storage::Storage;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -51,23 +47,21 @@ use crate::auth::Auth;
 use crate::calls::caller::Caller;
 use crate::calls::response_memory::ResponseMemory;
 use crate::calls::services::{Services, named};
-use crate::clients::Clients;
-use crate::handle::Handle;
-use crate::identity::Identity;
-use crate::leaderless::Leaderless;
-use crate::log_limiter::LogLimiter;
-use crate::members::Members;
-use crate::metrics::StreamFailures;
-use crate::quota_warning::Forecast;
+use crate::config::identity::Identity;
+use crate::driver::handle::{Handle, with_cache_wait};
+use crate::driver::leaderless::Leaderless;
+use crate::driver::members::Members;
+use crate::renewals::idleness::{HostsAnswered, Idleness};
+use crate::renewals::pacer::Pacer;
+use crate::renewals::renewers::{Renewers, Renewing};
+use crate::space::quota_warning::Forecast;
+use crate::telemetry::audit::Subject;
+use crate::telemetry::clients::Clients;
+use crate::telemetry::log_limiter::LogLimiter;
+use crate::telemetry::metrics::StreamFailures;
 use decoding::Decoding;
 use gate::Gate;
-use idleness::Idleness;
-use pacer::Pacer;
-use renewers::Renewing;
 
-/// The timed requests whose responses can wait for strict caches.
-const AWAIT_CACHES: [&str; 7] =
-    ["Put", "DeleteRange", "Txn", "LeaseRevoke", "Leases.Grant", "Leases.Revoke", "Leases.Break"];
 /// Maximum size of a message beyond the maximum size of a request.
 pub(crate) const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1024;
 
@@ -80,7 +74,7 @@ pub(crate) const SNAPSHOTS_MAX: usize = 4;
 /// Each list of clients has a copy of their counters while it waits.
 const CLIENT_SAMPLES_MAX: usize = 64;
 
-/// Lists of clients that can begin. Other users must not keep root from seeing why the member is busy.
+/// Limits the concurrent calls of `Clients.List`. Root has its own limit, so other users cannot keep it from seeing why the member is busy.
 pub(crate) struct ClientSamples {
     of_root: Semaphore,
     of_others: Semaphore,
@@ -114,12 +108,12 @@ pub(crate) struct Context {
     /// For large responses.
     pub(crate) response_memory: Arc<ResponseMemory>,
     pub(crate) stream_failures: StreamFailures,
-    pub(crate) renewers: Arc<renewers::Renewers>,
+    pub(crate) renewers: Arc<Renewers>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) client_samples: Arc<ClientSamples>,
-    pub(crate) hosts_answered: Arc<idleness::HostsAnswered>,
+    pub(crate) hosts_answered: Arc<HostsAnswered>,
     pub(crate) auth: Arc<Auth>,
-    /// Snapshots that can begin.
+    /// Limits the snapshots that are sent to clients at the same time.
     pub(crate) snapshots: Arc<Semaphore>,
 }
 
@@ -177,7 +171,7 @@ impl Context {
         }))
     }
 
-    /// What observes a new stream of renewals.
+    /// Starts to track a new stream of renewals: which leases it renews, and at what pace.
     fn observe_renewals<T>(&self, request: &Request<T>) -> (Renewing, Pacer) {
         let renewing = self.renewers.stream(request.extensions().get());
         (
@@ -218,10 +212,12 @@ impl Context {
         work: Pin<&mut impl Future<Output = Result<R, Status>>>,
     ) -> Result<Response<M>, Status> {
         let started = Instant::now();
-        let result = work.await.map(R::into);
+        let (result, cache_wait) = with_cache_wait(work).await;
+        let result = result.map(R::into);
         let took = started.elapsed();
-        if self.is_slow(request, took)
-            && let Some(left_out) = self.slow_log.worth_a_line(request)
+        // The wait for strict caches does not count. It has its own metric and log line.
+        if took.saturating_sub(cache_wait) > self.limits.warning_unary
+            && let Some(left_out) = self.slow_log.should_log(request)
         {
             let took_ms = took.as_millis() as u64;
             let client = caller.address().map(tracing::field::display);
@@ -263,24 +259,19 @@ impl Context {
         }
         result
     }
+}
 
-    /// The wait for strict caches does not count. It has its own metric and log line.
-    fn is_slow(&self, request: &str, took: Duration) -> bool {
-        let Some(excess) = took.checked_sub(self.limits.warning_unary) else { return false };
-        let nanos = |time: Duration| Nanos(time.as_nanos() as u64);
-        let may_wait = AWAIT_CACHES.contains(&request);
-        let waited = if may_wait {
-            self.handle.glimpse().cache_waits.longest_within(nanos(took))
-        } else {
-            Nanos::ZERO
-        };
-        nanos(excess) > waited
+/// Writes the renewals that the user may not make to the audit log.
+fn audit_refused_renewals(caller: Option<&Arc<Caller>>, leases: impl ExactSizeIterator<Item = LeaseId>) {
+    if let Some(caller) = caller.filter(|_| leases.len() > 0) {
+        let subject = Subject { leases: leases.collect(), ..Subject::default() };
+        caller.refused(&subject, &errors::refusal(Refusal::PermissionDenied));
     }
 }
 
 /// An ID for a lease whose client did not choose one. It has no leading zeros, which the keys of claims would leave out. So people can build
 /// such a key from the 16 digits that they see.
-fn draw_lease_id() -> LeaseId {
+fn random_lease_id() -> LeaseId {
     LeaseId(rand::random_range(1 << 60..=i64::MAX))
 }
 

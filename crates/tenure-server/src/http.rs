@@ -18,18 +18,18 @@ use tenure_replica::effect::{Failure, Status};
 use tenure_replica::input::Consistency;
 
 use self::gateway::Gateway;
-use crate::audit::Audit;
-use crate::auth::CertifiedName;
 use crate::calls::caller::Connection;
 use crate::calls::request_memory::RequestMemory;
 use crate::calls::response_memory::{Reading, ResponseMemory};
 use crate::calls::services::Services;
 use crate::calls::{self, Dispatcher, Sent};
-use crate::edge::idleness::ConnectionAnswered;
-use crate::edge::renewers::ClientAddress;
-use crate::handle::Handle;
-use crate::identity::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-use crate::metrics::Metrics;
+use crate::config::identity::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use crate::driver::handle::Handle;
+use crate::renewals::idleness::ConnectionAnswered;
+use crate::renewals::renewers::ClientAddress;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::metrics::Metrics;
+use crate::tls::{CertifiedName, Tls};
 
 pub(crate) mod gateway;
 mod health;
@@ -39,6 +39,8 @@ const SCRAPE_WAIT: Duration = Duration::from_secs(1);
 
 /// The state for HTTP requests. All connections share it.
 pub(crate) struct Http {
+    /// `/metrics` reports when the certificates of these listeners expire.
+    pub(crate) tls: Vec<Arc<Tls>>,
     pub(crate) handle: Handle,
     pub(crate) audit: Arc<Audit>,
     pub(crate) metrics: Arc<Metrics>,
@@ -53,7 +55,7 @@ pub(crate) struct Http {
 
 /// Handles the requests of one listener, gRPC or not.
 #[derive(Clone)]
-pub(crate) struct Front {
+pub(crate) struct Router {
     /// `None` if only metrics and health are served.
     api: Option<Api>,
     http: Arc<Http>,
@@ -69,14 +71,14 @@ struct Api {
     name: Option<CertifiedName>,
 }
 
-impl Front {
-    pub(crate) fn new(services: Services, gateway: Option<Gateway>, http: Arc<Http>) -> Front {
-        Front { api: Some(Api::new(services, gateway, &http)), http }
+impl Router {
+    pub(crate) fn new(services: Services, gateway: Option<Gateway>, http: Arc<Http>) -> Router {
+        Router { api: Some(Api::new(services, gateway, &http)), http }
     }
 
     /// For `--listen-metrics-urls`.
-    pub(crate) fn metrics_only(http: Arc<Http>) -> Front {
-        Front { api: None, http }
+    pub(crate) fn metrics_only(http: Arc<Http>) -> Router {
+        Router { api: None, http }
     }
 
     /// The same for one connection.
@@ -85,7 +87,7 @@ impl Front {
         reading: Arc<Reading>,
         client: Option<SocketAddr>,
         name: Option<CertifiedName>,
-    ) -> Front {
+    ) -> Router {
         let connection = Arc::new(Connection::new(client, Arc::clone(&self.http.audit)));
         let api = self.api.clone().map(|api| Api {
             dispatcher: Dispatcher { reading, connection, ..api.dispatcher },
@@ -93,12 +95,12 @@ impl Front {
             name,
             ..api
         });
-        Front { api, http: self.http.clone() }
+        Router { api, http: self.http.clone() }
     }
 }
 
-impl hyper::service::Service<Request<Incoming>> for Front {
-    type Response = Response<FrontBody>;
+impl hyper::service::Service<Request<Incoming>> for Router {
+    type Response = Response<RouterBody>;
     type Error = Infallible;
     type Future = Answering;
 
@@ -110,7 +112,7 @@ impl hyper::service::Service<Request<Incoming>> for Front {
         {
             return Answering::Grpc(api.call(request));
         }
-        let Front { api, http } = self.clone();
+        let Router { api, http } = self.clone();
         Answering::Http(Box::pin(async move { http.answer(api, request).await }))
     }
 }
@@ -155,16 +157,16 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
 
 pub(crate) enum Answering {
     Grpc(calls::Calling),
-    Http(Pin<Box<dyn Future<Output = Response<FrontBody>> + Send>>),
+    Http(Pin<Box<dyn Future<Output = Response<RouterBody>> + Send>>),
 }
 
 impl Future for Answering {
-    type Output = Result<Response<FrontBody>, Infallible>;
+    type Output = Result<Response<RouterBody>, Infallible>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         match self.get_mut() {
             Answering::Grpc(calling) => {
-                Pin::new(calling).poll(cx).map_ok(|response| response.map(FrontBody::Grpc))
+                Pin::new(calling).poll(cx).map_ok(|response| response.map(RouterBody::Grpc))
             }
             Answering::Http(answer) => answer.as_mut().poll(cx).map(Ok),
         }
@@ -172,13 +174,13 @@ impl Future for Answering {
 }
 
 /// The body of any response.
-pub(crate) enum FrontBody {
+pub(crate) enum RouterBody {
     Grpc(Sent),
     Plain(Full<Bytes>),
     Chunks(gateway::Chunks),
 }
 
-impl Body for FrontBody {
+impl Body for RouterBody {
     type Data = Bytes;
     type Error = tonic::codegen::StdError;
 
@@ -187,25 +189,25 @@ impl Body for FrontBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         match self.get_mut() {
-            FrontBody::Grpc(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
-            FrontBody::Plain(body) => Pin::new(body).poll_frame(cx).map_err(|never| match never {}),
-            FrontBody::Chunks(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
+            RouterBody::Grpc(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
+            RouterBody::Plain(body) => Pin::new(body).poll_frame(cx).map_err(|never| match never {}),
+            RouterBody::Chunks(body) => Pin::new(body).poll_frame(cx).map_err(Into::into),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
-            FrontBody::Grpc(body) => body.is_end_stream(),
-            FrontBody::Plain(body) => body.is_end_stream(),
-            FrontBody::Chunks(_) => false,
+            RouterBody::Grpc(body) => body.is_end_stream(),
+            RouterBody::Plain(body) => body.is_end_stream(),
+            RouterBody::Chunks(_) => false,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            FrontBody::Grpc(body) => body.size_hint(),
-            FrontBody::Plain(body) => body.size_hint(),
-            FrontBody::Chunks(_) => SizeHint::default(),
+            RouterBody::Grpc(body) => body.size_hint(),
+            RouterBody::Plain(body) => body.size_hint(),
+            RouterBody::Chunks(_) => SizeHint::default(),
         }
     }
 }
@@ -215,11 +217,11 @@ const JSON: &str = "application/json";
 const GRPC: &str = "application/grpc";
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-fn plain(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<FrontBody> {
-    with_type(status, content_type, FrontBody::Plain(Full::new(body.into())))
+fn plain(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<RouterBody> {
+    with_type(status, content_type, RouterBody::Plain(Full::new(body.into())))
 }
 
-fn with_type(status: StatusCode, content_type: &'static str, body: FrontBody) -> Response<FrontBody> {
+fn with_type(status: StatusCode, content_type: &'static str, body: RouterBody) -> Response<RouterBody> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -229,7 +231,7 @@ fn with_type(status: StatusCode, content_type: &'static str, body: FrontBody) ->
 }
 
 impl Http {
-    async fn answer<B>(&self, api: Option<Api>, request: Request<B>) -> Response<FrontBody>
+    async fn answer<B>(&self, api: Option<Api>, request: Request<B>) -> Response<RouterBody>
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Send,
@@ -264,7 +266,7 @@ impl Http {
     }
 
     /// Refuses web pages of other origins, and unknown host names. This protects against CSRF and DNS rebinding.
-    fn refused<B>(&self, request: &Request<B>) -> Option<Response<FrontBody>> {
+    fn refused<B>(&self, request: &Request<B>) -> Option<Response<RouterBody>> {
         if let Some(origin) = self.foreign_origin(request) {
             let text = format!("--cors does not allow requests from the origin {origin:?}\n");
             if !is_grpc(request) {
@@ -311,7 +313,7 @@ impl Http {
         ]
     }
 
-    async fn page<B>(&self, api: Option<Api>, request: Request<B>) -> Response<FrontBody>
+    async fn page<B>(&self, api: Option<Api>, request: Request<B>) -> Response<RouterBody>
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Send,
@@ -347,7 +349,7 @@ impl Http {
         }
     }
 
-    fn version(&self) -> Response<FrontBody> {
+    fn version(&self) -> Response<RouterBody> {
         let body = format!(
             r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{ETCD_CLUSTER_VERSION}","storage":"{ETCD_CLUSTER_VERSION}"}}"#
         );
@@ -355,7 +357,7 @@ impl Http {
     }
 
     /// The page `/debug/vars`, where some users look first. It has neither the command line nor any data of the state.
-    fn variables(&self) -> Response<FrontBody> {
+    fn variables(&self) -> Response<RouterBody> {
         let (tenure, uptime) = (env!("CARGO_PKG_VERSION"), self.started.elapsed().as_secs());
         let mut body = String::new();
         let _ = write!(
@@ -365,9 +367,10 @@ impl Http {
         plain(StatusCode::OK, JSON, body)
     }
 
-    async fn scrape(&self) -> Response<FrontBody> {
+    async fn scrape(&self) -> Response<RouterBody> {
         let status = self.status(SCRAPE_WAIT).await.ok();
-        plain(StatusCode::OK, EXPOSITION, self.metrics.render(status.as_deref()))
+        let expiries: Vec<_> = self.tls.iter().flat_map(|tls| tls.expiries()).collect();
+        plain(StatusCode::OK, EXPOSITION, self.metrics.render(status.as_deref(), &expiries))
     }
 
     async fn status(&self, wait: Duration) -> Result<Box<Status>, Failure> {

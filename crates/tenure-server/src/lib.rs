@@ -1,57 +1,42 @@
-//! Connects a replica to clocks, disks and the network. Decisions about leases, revisions and consensus are made in the replica.
+//! The Tenure server. It connects a *replica*, the deterministic core of a cluster member, to clocks, disks and the network. The replica
+//! makes all decisions about leases, revisions and consensus.
+//!
+//! Start reading at [`Server`]. A request passes through these modules:
+//!
+//! 1. `listen` accepts its connection.
+//! 2. `http` separates gRPC from other requests, and converts JSON.
+//! 3. `calls` applies memory limits, and counts the call.
+//! 4. `edge` has the gRPC services, which check and convert the request.
+//! 5. `driver` has the main loop, which passes the request to the replica.
+//! 6. `peer` carries the resulting messages to other members.
 
-mod assembly;
-mod audit;
 mod auth;
 mod calls;
-mod capacity;
-mod clients;
 mod clock;
-mod compactor;
+mod compat;
 pub mod config;
-mod denied_renewals;
-mod discovery;
 mod driver;
-mod early_compaction;
 mod edge;
-mod etcd_lines;
 #[doc(hidden)]
 pub mod fuzzing;
-mod glimpse;
-pub mod handle;
 mod http;
-pub mod identity;
-mod join;
-mod leaderless;
-mod lease_log;
 mod listen;
-mod log_limiter;
-pub mod logging;
-mod members;
-pub mod metrics;
-mod missing_permission;
 mod os;
-mod outgoing;
 mod peer;
-mod pem;
-mod pressure;
-mod publisher;
-mod quota_warning;
-mod recent_waits;
-mod rounding;
+mod renewals;
 mod server;
 #[cfg(feature = "simulation")]
 pub mod simulation;
-mod strangers;
+mod space;
+mod telemetry;
 mod tls;
-mod to_loop;
-pub mod url;
 
-pub use config::Config;
-pub use handle::Handle;
-pub use identity::Identity;
+pub use config::identity::Identity;
+pub use config::{Config, identity, url};
+pub use driver::handle::{self, Handle};
 pub use listen::PortInUse;
-pub use metrics::Metrics;
 pub use os::raise_descriptor_limit;
-pub use pem::InvalidKeys;
 pub use server::{Halted, Server};
+pub use telemetry::logging;
+pub use telemetry::metrics::{self, Metrics};
+pub use tls::pem::InvalidKeys;

@@ -14,12 +14,12 @@ use hyper_util::server::conn::auto::Builder;
 use tokio::sync::{mpsc, watch};
 
 use crate::config::{Config, ListenUrl};
-use crate::http::Front;
-use crate::metrics::Metrics;
+use crate::http::Router;
 use crate::peer::PeerListener;
-use crate::pem::InvalidKeys;
-use crate::strangers::Strangers;
+use crate::telemetry::metrics::Metrics;
 use crate::tls::Tls;
+use crate::tls::pem::InvalidKeys;
+use crate::tls::pending_handshakes::PendingHandshakes;
 
 mod accept;
 pub(crate) mod authority;
@@ -55,7 +55,7 @@ const DESCRIPTORS_RESERVED: u64 = 40;
 /// Each runtime uses these for polling, and one more for signals.
 const DESCRIPTORS_PER_RUNTIME: u64 = 4;
 /// Runtimes that serve no connections: those for accepting, for the start, and for background tasks.
-const RUNTIMES_BESIDE: u64 = 3;
+const AUXILIARY_RUNTIMES: u64 = 3;
 /// For connections with other members: both directions for each member, callers without a hello, and a snapshot.
 const DESCRIPTORS_FOR_MEMBERS: u64 = 48;
 /// The server refuses to start if fewer connections are possible.
@@ -148,7 +148,7 @@ impl Bound {
         let mut bound = Vec::new();
         for url in urls {
             // As on etcd, one socket serves an address that is listed with both schemes.
-            let has_twin = urls.iter().any(|other| is_twin(url, other));
+            let has_twin = urls.iter().any(|other| differs_only_in_tls(url, other));
             if has_twin && !url.is_tls() {
                 bound.push(url.clone());
                 continue;
@@ -192,8 +192,8 @@ impl Bound {
         self,
         config: &Config,
         metrics: Arc<Metrics>,
-        everything: Front,
-        metrics_only: Front,
+        everything: Router,
+        metrics_only: Router,
     ) -> anyhow::Result<Serving> {
         let (stop, stopping) = watch::channel(Phase::Serving);
         let mut threads = Vec::new();
@@ -217,7 +217,7 @@ impl Bound {
             workers,
             metrics,
             connections_max: self.connections_max,
-            handshakes: Strangers::default(),
+            handshakes: PendingHandshakes::default(),
             stopping,
         };
         threads.push(spawn("accept".to_owned(), move |runtime| acceptor.run(&runtime, listeners))?);
@@ -226,7 +226,7 @@ impl Bound {
 }
 
 /// Whether the URLs have the same address, but only one of them has TLS. Each port 0 stands for another port.
-fn is_twin(url: &ListenUrl, other: &ListenUrl) -> bool {
+fn differs_only_in_tls(url: &ListenUrl, other: &ListenUrl) -> bool {
     let ListenUrl::Tcp { host, port, is_tls } = url.clone() else { return false };
     port != 0 && *other == ListenUrl::Tcp { host, port, is_tls: !is_tls }
 }
@@ -254,7 +254,7 @@ pub(crate) fn settings(config: &Config) -> Builder<TokioExecutor> {
     let keepalive = Some(config.keepalive_interval).filter(|interval| !interval.is_zero());
     http.http2()
         .timer(TokioTimer::new())
-        // gRPC needs no date, and each new one would take room in the connection's table of headers. `Front` adds it to pages.
+        // gRPC needs no date, and each new one would take room in the connection's table of headers. `Router` adds it to pages.
         .auto_date_header(false)
         // Without this setting, hyper allows only 200. etcd has no limit.
         .max_concurrent_streams(config.max_concurrent_streams)
@@ -327,7 +327,7 @@ fn connections_max(config: &Config) -> anyhow::Result<i64> {
 
 /// Descriptors that the server needs without any clients.
 fn descriptors_needed(config: &Config) -> u64 {
-    let runtimes = config.runtimes.max(1) as u64 + RUNTIMES_BESIDE;
+    let runtimes = config.runtimes.max(1) as u64 + AUXILIARY_RUNTIMES;
     let listeners = config.listen_client_urls.len()
         + config.listen_client_http_urls.len()
         + config.listen_metrics_urls.len();

@@ -1,4 +1,4 @@
-//! What differs between Linux and other systems: options of sockets, and what this process uses.
+//! Functions that differ between Linux and other systems: socket options, resource limits, and the resource usage of this process.
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;

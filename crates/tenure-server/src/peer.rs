@@ -24,20 +24,22 @@ use tenure_storage::Incoming;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
-use crate::metrics::Metrics;
-use crate::metrics::peer::label;
-use crate::outgoing::{Offered, Outgoing};
+use crate::driver::outgoing::{Offered, Outgoing};
+use crate::driver::to_loop::ToLoop;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::peer::label;
 use crate::tls::Tls;
-use crate::to_loop::ToLoop;
 
 mod accept;
 pub(crate) mod ask;
 mod connect;
 mod dial;
+mod discovery;
 mod frame;
 pub(crate) mod fuzzed;
 mod hello;
 mod incoming_snapshot;
+pub(crate) mod join;
 mod lanes;
 mod link;
 mod roster;
@@ -74,7 +76,7 @@ pub(crate) struct PeerListener {
 /// batch of messages from a removed member until it is turned away, and one to stop.
 enum Command {
     Members(Vec<Member>),
-    TurnAway(MemberId),
+    RejectRemoved(MemberId),
     SendSnapshot(MemberId, Source),
     Stop,
 }
@@ -108,8 +110,8 @@ impl Peers {
     }
 
     /// Turns away a member that was removed before this process started, but does not know it.
-    pub(crate) fn turn_away(&self, removed: MemberId) {
-        let _ = self.commands.send(Command::TurnAway(removed));
+    pub(crate) fn reject_removed(&self, removed: MemberId) {
+        let _ = self.commands.send(Command::RejectRemoved(removed));
     }
 
     /// The result arrives as [`tenure_replica::Input::SnapshotSent`].
@@ -183,7 +185,7 @@ async fn run(
     while let Some(command) = commands.recv().await {
         match command {
             Command::Members(members) => roster.set_members(members),
-            Command::TurnAway(removed) => roster.turn_away(removed),
+            Command::RejectRemoved(removed) => roster.reject_removed(removed),
             Command::SendSnapshot(to, source) => snapshot::begin(&roster, to, source),
             Command::Stop => break,
         }

@@ -1,5 +1,9 @@
 //! Starts and stops a server: opens the data directory, starts the main loop, and serves clients.
 
+pub(crate) mod assembly;
+pub(crate) mod publisher;
+mod system_io;
+
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -7,30 +11,28 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use futures_util::future::OptionFuture;
 use tenure_mailbox::{Sender, mailbox};
-use tenure_replica::room;
+use tenure_replica::space_limit;
 use tenure_state::ids::MemberId;
 use tenure_storage::{
     Force, Fresh, OpenError, Phase, Progress, Storage, StorageOptions, Tell, Timings, owner_of,
 };
 use tokio::sync::watch;
 
-use crate::assembly::{Assembly, Parts};
-use crate::audit::Audit;
+use self::assembly::{Assembly, Parts};
+use self::system_io::SystemIo;
 use crate::auth::{Jwt, Passwords};
-use crate::capacity;
 use crate::clock;
+use crate::compat::etcd_lines;
 use crate::config::{Config, ListenUrl};
-use crate::driver::io::SystemIo;
-use crate::early_compaction;
-use crate::etcd_lines;
-use crate::handle::Handle;
-use crate::http::Front;
-use crate::join;
+use crate::driver::handle::Handle;
+use crate::driver::to_loop::ToLoop;
+use crate::http::Router;
 use crate::listen::{Bound, Serving};
-use crate::metrics::Metrics;
-use crate::peer::{self, Peers};
-use crate::pem::InvalidKeys;
-use crate::to_loop::ToLoop;
+use crate::peer::{self, Peers, join};
+use crate::space::{capacity, early_compaction};
+use crate::telemetry::audit::Audit;
+use crate::telemetry::metrics::Metrics;
+use crate::tls::pem::InvalidKeys;
 
 /// During a long start, the progress is logged at this interval.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
@@ -88,7 +90,6 @@ impl Server {
         let identity = Arc::new(config.identity_in(origin.cluster, MemberId(origin.member)));
         let metrics = Arc::new(Metrics::new(identity.member, config.quota_bytes, config.metrics_extensive));
         let audit = Arc::new(Audit::start(config.audit.as_ref(), metrics.audit_dropped.clone())?);
-        metrics.show_certificates(bound.all_tls());
         let (to_loop, inbox) = mailbox();
         let handle = Handle::new(to_loop.clone());
 
@@ -116,7 +117,7 @@ impl Server {
             incarnation: boot,
             life,
             peer_urls: reached_at,
-            sponsors: join::others(config),
+            seed_urls: join::others(config),
             heartbeat: config.heartbeat,
             election_timeout: config.election_timeout,
             snapshot_stall_max: peer::SNAPSHOT_STALL_MAX,
@@ -141,9 +142,10 @@ impl Server {
             passwords: Passwords::start(config.auth.bcrypt_cost)
                 .context("cannot start the thread for passwords")?,
             jwt,
+            tls: bound.all_tls(),
             peer_urls: &peer_urls,
         };
-        let Assembly { main_loop, front, http, publisher, compactor, forecast, stopping, mut halted } =
+        let Assembly { main_loop, router, http, publisher, compactor, forecast, stopping, mut halted } =
             parts.assemble(config);
         let loop_thread = thread::Builder::new()
             .name("replica".into())
@@ -153,7 +155,7 @@ impl Server {
         let served = runtime()?
             .block_on(publisher.wait_to_serve(is_alone))
             .map_err(|error| halted.borrow_and_update().clone().map_or(error, |why| Halted(why).into()))?;
-        let beside = {
+        let tasks = {
             let compaction =
                 OptionFuture::from(compactor.map(|it| it.run(handle.clone(), storage.retention())));
             let early = OptionFuture::from(
@@ -167,8 +169,8 @@ impl Server {
                 tokio::join!(compaction, early, sizes, quota, publisher.publish_and_log());
             }
         };
-        let background = background(beside, stopping.subscribe())?;
-        let serving = bound.serve(config, metrics, front, Front::metrics_only(http))?;
+        let background = background(tasks, stopping.subscribe())?;
+        let serving = bound.serve(config, metrics, router, Router::metrics_only(http))?;
         for url in &client_urls {
             let (revision, leases) = (served.revision.0, served.stats.leases);
             tracing::info!(%url, revision, leases, "ready to serve client requests");
@@ -256,14 +258,14 @@ fn open(
     }
     let told = handle.clone();
     let tell: Tell = Arc::new(move |input| told.tell(input));
-    let mut announcer = Announcer::new();
+    let mut progress_log = ProgressLog::new();
     let (recovered, storage) = Storage::open(
         &config.data_dir,
         &storage_options(config),
         fresh,
         tell,
         timings(metrics),
-        &mut |progress| announcer.at(progress),
+        &mut |progress| progress_log.at(progress),
     )?;
     if let Some(warning) = storage.disk_bytes().ok().and_then(|bytes| capacity::disk_warning(config, bytes)) {
         tracing::warn!("{warning}");
@@ -284,16 +286,16 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_time().build()
 }
 
-/// Runs `beside` until the server stops.
+/// Runs `tasks` until the server stops.
 fn background(
-    beside: impl Future<Output = ()> + Send + 'static,
+    tasks: impl Future<Output = ()> + Send + 'static,
     mut stopping: watch::Receiver<bool>,
 ) -> anyhow::Result<JoinHandle<()>> {
     let runtime = runtime()?;
     let run = move || {
         runtime.block_on(async {
             tokio::select! {
-                () = beside => {}
+                () = tasks => {}
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         });
@@ -319,13 +321,15 @@ fn storage_options(config: &Config) -> StorageOptions {
         checkpoint_interval: config.checkpoint_interval,
         memory_budget: config.store_memory_bytes,
         // Up to 16 commits can wait, each with its log entries.
-        checkpoint_bytes: default.checkpoint_bytes.min(room::share(config.memory_bytes.unwrap_or(0), 128)),
+        checkpoint_bytes: default
+            .checkpoint_bytes
+            .min(space_limit::share(config.memory_bytes.unwrap_or(0), 128)),
         unsafe_no_fsync: config.no_fsync,
         peer_urls: config.advertise_peer_urls.clone(),
         listen_peer_urls: config.listen_peer_urls.iter().map(ToString::to_string).collect(),
         force_new_cluster: config
             .force_new_cluster
-            .then(|| Force { none_lives: join::none_lives, unix_ms: clock::unix_ms() }),
+            .then(|| Force { none_lives: join::check_others_stopped, unix_ms: clock::unix_ms() }),
         ..default
     }
 }
@@ -347,13 +351,13 @@ fn timings(metrics: &Arc<Metrics>) -> Timings {
 }
 
 /// Logs the progress of a long start.
-struct Announcer {
+struct ProgressLog {
     last: Instant,
 }
 
-impl Announcer {
-    fn new() -> Announcer {
-        Announcer { last: Instant::now() }
+impl ProgressLog {
+    fn new() -> ProgressLog {
+        ProgressLog { last: Instant::now() }
     }
 
     fn at(&mut self, progress: Progress) {

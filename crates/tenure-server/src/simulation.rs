@@ -22,22 +22,22 @@ use tenure_state::{Departed, State};
 use tokio::sync::{mpsc, watch};
 use tonic::body::Body;
 
-use crate::assembly::{Assembly, Parts};
-use crate::audit::Audit;
 use crate::auth::{Jwt, Passwords};
 use crate::config::Config;
+use crate::driver::handle::Handle;
 use crate::driver::io::Io;
-use crate::handle::Handle;
-use crate::http::Front;
+use crate::driver::outgoing::Outgoing;
+use crate::http::Router;
 use crate::listen;
-use crate::metrics::Metrics;
-use crate::outgoing::Outgoing;
-use crate::publisher::Publisher;
+use crate::server::assembly::{Assembly, Parts};
+use crate::server::publisher::Publisher;
+use crate::telemetry::audit::Audit;
+use crate::telemetry::metrics::Metrics;
 
 /// Runs until its runtime is dropped. Its task panics if the member halts.
 pub struct SimulatedServer {
     handle: Handle,
-    front: Front,
+    router: Router,
     http: Builder<TokioExecutor>,
     metrics: Arc<Metrics>,
     publisher: Arc<Publisher>,
@@ -70,11 +70,13 @@ impl SimulatedServer {
             holds_formats: config.holds_formats,
             io: SimulatedIo(effects),
             storage: None,
+            tls: Vec::new(),
             passwords: Passwords::start_as_task(config.auth.bcrypt_cost),
             jwt: config.auth.jwt.as_ref().map(Jwt::new).transpose()?,
             peer_urls: &config.listen_peer_urls,
         };
-        let Assembly { main_loop, front, publisher, forecast, stopping, halted, .. } = parts.assemble(config);
+        let Assembly { main_loop, router, publisher, forecast, stopping, halted, .. } =
+            parts.assemble(config);
         tokio::spawn(async move {
             inbox.run_as_task(main_loop, |until| tokio::time::sleep_until(until.into())).await;
             panic!("the member has halted: {}", halted.borrow().as_deref().unwrap_or_default());
@@ -83,7 +85,7 @@ impl SimulatedServer {
         let http = listen::settings(config);
         Ok(SimulatedServer {
             handle,
-            front,
+            router,
             http,
             metrics,
             publisher: Arc::new(publisher),
@@ -114,14 +116,14 @@ impl SimulatedServer {
         &self,
         client: SocketAddr,
     ) -> impl Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + use<> {
-        let front = self.front.on(Arc::default(), Some(client), None);
-        move |request| front.call(request).map(|Ok(response)| response.map(Body::new)).boxed()
+        let router = self.router.on(Arc::default(), Some(client), None);
+        move |request| router.call(request).map(|Ok(response)| response.map(Body::new)).boxed()
     }
 
     /// The page `/metrics`.
     pub async fn metrics(&self) -> String {
         let status = self.handle.status().await.ok().map(|(_, status)| status);
-        self.metrics.render(status.as_deref())
+        self.metrics.render(status.as_deref(), &[])
     }
 }
 
@@ -196,7 +198,7 @@ impl Io for SimulatedIo {
     fn set_spare_memory(&mut self, _: u64) {}
     fn take_back_start(&mut self) {}
     fn connected(&mut self, _: MemberId, _: Outgoing) {}
-    fn turn_away(&mut self, _: MemberId) {}
+    fn reject_removed(&mut self, _: MemberId) {}
     fn flush_messages(&mut self) {}
     fn stop(self) {}
 }

@@ -6,8 +6,10 @@
 //! replaced one after the other, the server may log that they do not belong together.
 
 mod certificate;
-mod ends;
 mod explain;
+pub(crate) mod pem;
+pub(crate) mod pending_handshakes;
+mod rustls_configs;
 mod sessions;
 mod suites;
 mod verifier;
@@ -27,12 +29,11 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client};
 
-use self::ends::Ends;
 use self::explain::explained;
-use crate::auth::CertifiedName;
+use self::pem::FileHash;
+use self::rustls_configs::RustlsConfigs;
 use crate::config::TlsConfig;
-use crate::log_limiter::LogLimiter;
-use crate::pem::Stamp;
+use crate::telemetry::log_limiter::LogLimiter;
 
 /// How often the files are checked for changes, at most. Only new connections and scrapes of the metrics cause a check.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,7 +45,11 @@ const NO_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n
 
 /// How much of the request is read after that, and for how long.
 const REQUEST_BYTES_MAX: u64 = 64 << 10;
-const FAREWELL: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The name in the verified certificate of the client, as an extension of its requests.
+#[derive(Clone, Debug)]
+pub(crate) struct CertifiedName(pub(crate) Arc<str>);
 
 /// Secures connections. There is one for clients, and one for members.
 pub(crate) struct Tls {
@@ -56,9 +61,9 @@ pub(crate) struct Tls {
 }
 
 struct Current {
-    ends: Ends,
-    /// Of the files from which they were made.
-    stamps: Vec<Stamp>,
+    configs: RustlsConfigs,
+    /// The hashes of the files that were last read.
+    file_hashes: Vec<FileHash>,
     checked: Instant,
 }
 
@@ -76,15 +81,15 @@ impl Tls {
             Some(_) => None,
             None => Some(certificate::generate(&config.own_hostnames, config.self_signed_years)?),
         };
-        let stamps = stamps(config);
-        let ends = Ends::load(config, generated.as_ref())?;
-        let current = Mutex::new(Current { ends, stamps, checked: Instant::now() });
+        let file_hashes = file_hashes(config);
+        let configs = RustlsConfigs::load(config, generated.as_ref())?;
+        let current = Mutex::new(Current { configs, file_hashes, checked: Instant::now() });
         Ok(Tls { config: config.clone(), generated, current, log: LogLimiter::per_second() })
     }
 
-    /// Of the certificates that a new connection would use.
+    /// The expiry dates of the certificates that a new connection would use.
     pub(crate) fn expiries(&self) -> Vec<Expiry> {
-        self.current().ends.expiries.clone()
+        self.current().configs.expiries.clone()
     }
 
     /// Whether the client begins with a handshake. Waits for its first byte, but does not consume it.
@@ -99,14 +104,14 @@ impl Tls {
     /// Performs the handshake. A client without TLS gets a response that says so.
     pub(crate) async fn accept(&self, mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         if Tls::is_used_by(&stream).await? {
-            let server = self.current().ends.server();
+            let server = self.current().configs.server();
             return TlsAcceptor::from(server).accept(stream).await.map_err(explained);
         }
         stream.write_all(NO_TLS).await?;
         stream.shutdown().await?;
         // With unread data, the system would reset the connection, and the client might not see the response.
         let mut request = stream.take(REQUEST_BYTES_MAX);
-        let _ = timeout(FAREWELL, tokio::io::copy(&mut request, &mut tokio::io::sink())).await;
+        let _ = timeout(DRAIN_TIMEOUT, tokio::io::copy(&mut request, &mut tokio::io::sink())).await;
         Err(io::Error::new(io::ErrorKind::InvalidData, "the client does not use TLS"))
     }
 
@@ -118,7 +123,7 @@ impl Tls {
     ) -> io::Result<client::TlsStream<TcpStream>> {
         let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidInput, why.to_owned());
         let client =
-            self.current().ends.client.clone().ok_or_else(|| invalid("there are no settings for TLS"))?;
+            self.current().configs.client.clone().ok_or_else(|| invalid("there are no settings for TLS"))?;
         let host = ServerName::try_from(host.to_owned()).map_err(|_| invalid("the host name is invalid"))?;
         TlsConnector::from(client).connect(host, stream).await.map_err(explained)
     }
@@ -131,7 +136,7 @@ impl Tls {
         Some(CertifiedName(certificate.common_name()?.into()))
     }
 
-    /// Logs a failed handshake, at most one in a second. Clients that connect and leave, as load balancers do, are not worth a line.
+    /// Logs a failed handshake, at most one in a second. Clients that connect and leave, as load balancers do, appear only at the debug level.
     pub(crate) fn log_failure(&self, client: Option<SocketAddr>, error: &io::Error) {
         use io::ErrorKind as K;
         // The log has a line for each refused certificate already.
@@ -139,7 +144,7 @@ impl Tls {
         let client = client.map_or_else(String::new, |client| client.to_string());
         if is_minor {
             tracing::debug!(client, "a TLS handshake failed: {error}");
-        } else if let Some(left_out) = self.log.worth_a_line("handshake") {
+        } else if let Some(left_out) = self.log.should_log("handshake") {
             tracing::warn!(client, left_out, "a TLS handshake failed: {error}");
         }
     }
@@ -150,15 +155,18 @@ impl Tls {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.checked.elapsed() >= CHECK_INTERVAL {
             current.checked = Instant::now();
-            let stamps = stamps(&self.config);
-            if stamps != current.stamps {
-                current.stamps = stamps;
-                match Ends::load(&self.config, self.generated.as_ref()) {
-                    Ok(ends) if ends.has_expired(&self.config) && !current.ends.has_expired(&self.config) => {
+            let file_hashes = file_hashes(&self.config);
+            if file_hashes != current.file_hashes {
+                current.file_hashes = file_hashes;
+                match RustlsConfigs::load(&self.config, self.generated.as_ref()) {
+                    Ok(configs)
+                        if configs.has_expired(&self.config)
+                            && !current.configs.has_expired(&self.config) =>
+                    {
                         tracing::error!("the changed TLS files are not used: their certificate has expired");
                     }
-                    Ok(ends) => {
-                        current.ends = ends;
+                    Ok(configs) => {
+                        current.configs = configs;
                         tracing::info!("new connections use the changed TLS files");
                     }
                     Err(error) => tracing::error!("the changed TLS files are not used: {error:#}"),
@@ -169,10 +177,10 @@ impl Tls {
     }
 }
 
-fn stamps(config: &TlsConfig) -> Vec<Stamp> {
+fn file_hashes(config: &TlsConfig) -> Vec<FileHash> {
     let pairs = config.certificate.iter().chain(&config.own_client_certificate);
     let files = pairs.flat_map(|(certificate, key)| [certificate, key]).chain(&config.ca).chain(&config.crl);
-    files.map(|path| Stamp::of(path)).collect()
+    files.map(|path| FileHash::of(path)).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
-//! The way back in for operators who have lost the password of `root`: whoever can write a file to the data directory of a member may do
-//! everything there anyway. So this member accepts the token in that file as one of `root`. `tenure auth recover` writes the file, and
-//! deletes it after use.
+//! Restores access for operators who have lost the password of `root`. `tenure auth recover` writes a token to a file in the data
+//! directory, and deletes it after use. This member accepts that token as a login of `root`.
+//!
+//! This grants no new rights: a user who can write to the data directory already controls the member.
 
 use std::fs;
 use std::path::{Path, PathBuf};

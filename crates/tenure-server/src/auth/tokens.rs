@@ -1,5 +1,5 @@
-//! The tokens that users get when they log in. The replicated state has their hashes. This file draws them, and remembers whose they are,
-//! so that most requests need no answer from the loop.
+//! Generates the random tokens that users get when they log in. The replicated state stores only their hashes. This file caches the
+//! user of each token, so that most requests are authenticated without asking the main loop.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use tenure_state::command::TokenHash;
 use tenure_state::ids::Nanos;
 use tenure_state::refusal::Refusal;
 
-use crate::handle::Handle;
+use crate::driver::handle::Handle;
 
 /// A token has about 190 random bits.
 const TOKEN_LEN: usize = 32;
@@ -48,7 +48,7 @@ impl Tokens {
     }
 
     /// A new token, its hash, and how long it lasts without being used.
-    pub(crate) fn draw(&self) -> (String, TokenHash, Nanos) {
+    pub(crate) fn generate(&self) -> (String, TokenHash, Nanos) {
         let token = Alphanumeric.sample_string(&mut rand::rng(), TOKEN_LEN);
         let hash = hash_of(&token);
         (token, hash, self.ttl)

@@ -1,5 +1,5 @@
-//! Who makes a call, and what it is about. Each request has a [`Caller`] in its extensions. The gate adds the client, the service adds the
-//! subject, and the end of the call writes both to the logs.
+//! Collects what the logs need to know about a call. Each request has a [`Caller`] in its extensions. `edge/gate.rs` adds the client,
+//! and the service adds the *subject*: the keys and leases that the call names. Both are logged when the call ends.
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
@@ -11,10 +11,10 @@ use tonic::codegen::http::Extensions;
 use tonic::{Code, Request, Status};
 
 use super::class::Class;
-use crate::audit::{Audit, Entry, Subject, is_refusal};
-use crate::clients::{Client, Clients, Origin};
-use crate::metrics::grpc::METHODS;
-use crate::missing_permission::MissingPermission;
+use crate::driver::missing_permission::MissingPermission;
+use crate::telemetry::audit::{Audit, Entry, Subject, is_refusal};
+use crate::telemetry::clients::{Client, Clients, Origin};
+use crate::telemetry::metrics::grpc::METHODS;
 
 /// What the calls of one connection share.
 #[derive(Default)]
@@ -70,7 +70,7 @@ pub(crate) struct Caller {
     pub(crate) class: Class,
     /// The client exceeds its request rate. The service refuses the call, unless it is a release.
     pub(crate) is_over_limit: AtomicBool,
-    /// Such a call says that it is part of a release.
+    /// The client has marked this call as part of the release of a lease or a lock.
     pub(crate) is_marked_as_release: AtomicBool,
     client: OnceLock<Arc<Client>>,
     subject: Mutex<Subject>,

@@ -1,14 +1,15 @@
-//! What kind of call each method is, for the rate limit and for the logs.
+//! Classifies each gRPC method, for example as a read or a write. The class decides whether the rate limit applies, and whether the
+//! call is logged.
 
 use std::sync::LazyLock;
 
-use crate::metrics::grpc::METHODS;
+use crate::telemetry::metrics::grpc::METHODS;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Class {
-    /// A renewal, or a call with which clients find a member for their renewals, or operators the cause of a load.
+    /// Exempt from the rate limit: renewals, the calls that clients need to find a healthy member, and those that show the load.
     Vital,
-    /// Renewals need it too, once their token has expired. It has a queue of its own.
+    /// Also exempt, because a client whose token has expired must log in to renew. Logins have their own limited queue.
     Login,
     #[default]
     Read,

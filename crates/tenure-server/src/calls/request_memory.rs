@@ -14,7 +14,7 @@ use prometheus::{IntCounter, IntGauge};
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 
 /// Smaller parts of messages do not count, so that small messages in several frames are accepted even when the limit is reached. This is
 /// the default maximum size of an HTTP/2 frame.

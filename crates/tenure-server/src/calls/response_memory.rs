@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 
 /// Responses with keys and values count from this size on.
 pub(crate) const MEDIUM_BYTES: usize = 10 << 10;

@@ -1,5 +1,5 @@
-//! Under the name `etcd`, translates the values that only etcd accepts into the nearest ones of Tenure. All other values stay as they are,
-//! and `settings` checks them.
+//! Makes the server accept etcd's flag values when the program is started under the name `etcd`. Values that only etcd accepts become
+//! the nearest valid ones. All other values stay as they are, and `settings.rs` checks them.
 //!
 //! | value | meaning |
 //! |---|---|
@@ -16,11 +16,11 @@
 use tenure_text::yaml::integer;
 use tenure_text::{duration, list, paths};
 
-use super::flags::{self, FLAGS, Flag, Kind, Standing};
+use super::flags::{self, FLAGS, Flag, Kind, Support};
 use super::parse::{Value, Values};
 
 /// Working flags for which etcd has a wider range, and no special meaning for the other values.
-const WIDER: [&str; 7] = [
+const WIDER_IN_ETCD: [&str; 7] = [
     "auth-token-ttl",
     "grpc-keepalive-interval",
     "max-learners",
@@ -112,7 +112,7 @@ fn special(flag: &Flag, text: &str, counts_revisions: bool) -> Option<Translated
 }
 
 fn by_kind(flag: &Flag, text: &str) -> Option<Translated> {
-    let is_wider = matches!(flag.standing, Standing::Ignored(_)) || WIDER.contains(&flag.name);
+    let is_wider = matches!(flag.support, Support::Ignored(_)) || WIDER_IN_ETCD.contains(&flag.name);
     match flag.kind {
         Kind::Int(min, max) => {
             let number = integer(text)?;

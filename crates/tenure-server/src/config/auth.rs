@@ -1,4 +1,4 @@
-//! How users log in.
+//! Reads the flags for authentication: the kind and lifetime of tokens, and the cost of password hashes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -8,7 +8,7 @@ pub(super) struct Flag {
     /// As on the command line; empty means "not set".
     pub(super) default: &'static str,
     pub(super) group: Group,
-    pub(super) standing: Standing,
+    pub(super) support: Support,
     pub(super) help: &'static str,
 }
 
@@ -29,7 +29,7 @@ pub(super) enum Kind {
 
 /// What a flag does on Tenure.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Standing {
+pub(super) enum Support {
     Works,
     /// Works, but is for tests only, and not listed anywhere.
     Hidden,
@@ -104,7 +104,7 @@ use Group::{
     Old, Security, Storage, Unsafe,
 };
 use Kind::{Bool, Choice, Duration, Int, List, Outputs, Text, Urls};
-use Standing::{Hidden, Ignored, Refused, Works};
+use Support::{Hidden, Ignored, Refused, Works};
 
 const NO_DISCOVERY: &str = "members are set by --initial-cluster or --discovery-srv only";
 const NO_TRACING: &str = "distributed tracing is not implemented";
@@ -118,10 +118,10 @@ const fn flag(
     kind: Kind,
     default: &'static str,
     group: Group,
-    standing: Standing,
+    support: Support,
     help: &'static str,
 ) -> Flag {
-    Flag { name, kind, default, group, standing, help }
+    Flag { name, kind, default, group, support, help }
 }
 
 #[rustfmt::skip]
@@ -291,7 +291,7 @@ pub(super) const FLAGS: &[Flag] = &[
 ];
 
 /// Switches that etcd accepts and ignores, and one for its downgrades. Only the name `etcd` accepts them, because some look like typos.
-pub(super) const LEFTOVERS: [&str; 16] = [
+pub(super) const IGNORED_SWITCHES: [&str; 16] = [
     "cluster-active-size",
     "cluster-remove-delay",
     "cluster-sync-interval",

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use super::flags::{FLAGS, Flag, Group, Kind, Standing};
-use crate::identity::ETCD_VERSION;
+use super::flags::{FLAGS, Flag, Group, Kind, Support};
+use super::identity::ETCD_VERSION;
 
 const EXAMPLES: &str = "\
 Start a lease server that speaks etcd's v3 API.
@@ -26,7 +26,7 @@ TENURE_DATA_DIR or ETCD_DATA_DIR.
 pub fn help() -> String {
     let mut text = EXAMPLES.to_owned();
     for (group, title) in Group::ALL {
-        let working: Vec<&Flag> = in_group(group).filter(|flag| flag.standing == Standing::Works).collect();
+        let working: Vec<&Flag> = in_group(group).filter(|flag| flag.support == Support::Works).collect();
         if working.is_empty() || group == Group::Old {
             continue;
         }
@@ -45,14 +45,14 @@ pub fn help() -> String {
         }
     }
     text.push_str("\nFlags of etcd that have no effect (docs/reference/configuration.md has the reasons):\n");
-    push_names(&mut text, |standing| matches!(standing, Standing::Ignored(_)));
+    push_names(&mut text, |support| matches!(support, Support::Ignored(_)));
     text.push_str("\nFlags of etcd that are refused, because their feature is not implemented:\n");
-    push_names(&mut text, |standing| matches!(standing, Standing::Refused(_)));
+    push_names(&mut text, |support| matches!(support, Support::Refused(_)));
     text
 }
 
-fn push_names(text: &mut String, wanted: fn(Standing) -> bool) {
-    let names: Vec<_> = FLAGS.iter().filter(|flag| wanted(flag.standing)).map(|flag| flag.name).collect();
+fn push_names(text: &mut String, wanted: fn(Support) -> bool) {
+    let names: Vec<_> = FLAGS.iter().filter(|flag| wanted(flag.support)).map(|flag| flag.name).collect();
     for line in wrap(&names.join(" "), 106) {
         let _ = writeln!(text, "  {line}");
     }
@@ -84,7 +84,7 @@ pub struct Offer {
 
 /// The flags that have an effect.
 pub fn offers() -> impl Iterator<Item = Offer> {
-    let working = FLAGS.iter().filter(|flag| flag.standing == Standing::Works && flag.group != Group::Old);
+    let working = FLAGS.iter().filter(|flag| flag.support == Support::Works && flag.group != Group::Old);
     working.map(|flag| Offer {
         name: flag.name,
         help: flag.help,
@@ -138,7 +138,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 pub(super) fn markdown() -> String {
     let mut text = String::new();
     for (group, title) in Group::ALL {
-        let working: Vec<&Flag> = in_group(group).filter(|flag| flag.standing == Standing::Works).collect();
+        let working: Vec<&Flag> = in_group(group).filter(|flag| flag.support == Support::Works).collect();
         if working.is_empty() {
             continue;
         }
@@ -158,13 +158,13 @@ pub(super) fn markdown() -> String {
         }
     }
     text.push_str("\n### Flags of etcd without effect\n");
-    push_reasons(&mut text, |standing| match standing {
-        Standing::Ignored(why) => Some(why),
+    push_reasons(&mut text, |support| match support {
+        Support::Ignored(why) => Some(why),
         _ => None,
     });
     text.push_str("\n### Refused flags\n");
-    push_reasons(&mut text, |standing| match standing {
-        Standing::Refused(why) => Some(why),
+    push_reasons(&mut text, |support| match support {
+        Support::Refused(why) => Some(why),
         _ => None,
     });
     text
@@ -172,10 +172,10 @@ pub(super) fn markdown() -> String {
 
 /// One row for each reason, with all flags that share it and their defaults.
 #[cfg(test)]
-fn push_reasons(text: &mut String, reason: fn(Standing) -> Option<&'static str>) {
+fn push_reasons(text: &mut String, reason: fn(Support) -> Option<&'static str>) {
     let mut rows: Vec<(&str, Vec<String>)> = Vec::new();
     for flag in FLAGS {
-        let Some(why) = reason(flag.standing) else { continue };
+        let Some(why) = reason(flag.support) else { continue };
         let equals = if flag.default.is_empty() { "" } else { "=" };
         let name = format!("`--{}{equals}{}`", flag.name, flag.default);
         match rows.iter_mut().find(|(known, _)| *known == why) {

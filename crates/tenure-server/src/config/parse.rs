@@ -152,7 +152,7 @@ fn from_args(
                 return Special::Version;
             }
             "version" => continue,
-            _ if layout == Layout::Etcd && flags::LEFTOVERS.contains(&name) => {
+            _ if layout == Layout::Etcd && flags::IGNORED_SWITCHES.contains(&name) => {
                 values.warnings.push(format!("--{name} has no effect"));
                 continue;
             }

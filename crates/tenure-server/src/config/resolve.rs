@@ -13,11 +13,11 @@ use super::flags::FEATURE_GATES;
 use super::parse::{Values, nearest};
 use super::settings::Settings;
 use super::tls;
+use super::url::{listen_url, peer_url, public_url};
 use super::{
     AuditConfig, AutoCompaction, Config, ConfigError, Discovery, Host, InitialMember, ListenUrl, LogConfig,
     LogFormat, LogOutput,
 };
-use crate::url::{listen_url, peer_url, public_url};
 
 const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
 /// Above this, there is a warning, as in etcd: one such request delays all others.

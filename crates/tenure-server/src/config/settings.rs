@@ -1,11 +1,11 @@
-//! Access to the values of flags, and the checks of their types.
+//! Reads the text of each flag as a typed value, such as a size or a duration, and collects the errors and warnings.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tenure_text::{duration, format_duration};
 
-use super::flags::{self, FLAGS, Flag, Kind, Standing};
+use super::flags::{self, FLAGS, Flag, Kind, Support};
 use super::parse::{Value, Values};
 
 /// Access to the values by the names in the table.
@@ -52,13 +52,13 @@ impl Settings {
             let checked = match check(flag, &text) {
                 Err(why) => Err(wrong(&origin, &text, &why)),
                 Ok(text) if check(flag, flag.default).as_ref() == Ok(&text) => Ok(text),
-                Ok(text) => match flag.standing {
-                    Standing::Works | Standing::Hidden => Ok(text),
-                    Standing::Ignored(why) => {
+                Ok(text) => match flag.support {
+                    Support::Works | Support::Hidden => Ok(text),
+                    Support::Ignored(why) => {
                         self.values.warnings.push(format!("{origin} has no effect: {why}"));
                         Ok(text)
                     }
-                    Standing::Refused(why) => Err(format!("{origin} is not supported: {why}")),
+                    Support::Refused(why) => Err(format!("{origin} is not supported: {why}")),
                 },
             };
             match checked {

@@ -5,7 +5,7 @@ use std::fs;
 
 use tenure_replica::formats;
 
-use super::flags::{FLAGS, Kind, Standing};
+use super::flags::{FLAGS, Kind, Support};
 use super::*;
 
 fn read(args: &[&str], env: &[(&str, &str)]) -> Result<Asked, ConfigError> {
@@ -166,7 +166,7 @@ fn every_flag_of_etcd_is_known_and_takes_its_default() {
         let (name, default) = (flag.name, flag.default);
         serve(&[&format!("--{name}={default}")]);
         assert!(flag.help.ends_with('.'), "--{name}: {}", flag.help);
-        if let Standing::Ignored(why) | Standing::Refused(why) = flag.standing {
+        if let Support::Ignored(why) | Support::Refused(why) = flag.support {
             assert!(!why.is_empty() && !why.ends_with('.'), "--{name}: {why}");
         }
         if let Kind::Choice(choices) = flag.kind {
@@ -872,10 +872,10 @@ fn the_name_0123_in_quotes_stays_what_it_is() {
 #[test]
 fn help_shows_what_works_and_names_the_rest() {
     let help = help();
-    for flag in FLAGS.iter().filter(|flag| flag.standing == Standing::Works && flag.name != "debug") {
+    for flag in FLAGS.iter().filter(|flag| flag.support == Support::Works && flag.name != "debug") {
         assert!(help.contains(&format!("  --{} ", flag.name)), "--{}", flag.name);
     }
-    for flag in FLAGS.iter().filter(|flag| flag.standing != Standing::Hidden) {
+    for flag in FLAGS.iter().filter(|flag| flag.support != Support::Hidden) {
         assert!(help.contains(flag.name), "--{}", flag.name);
     }
     // Flags that are on by default show it in the help.

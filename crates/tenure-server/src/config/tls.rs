@@ -241,7 +241,7 @@ fn own_hostnames(listens: &[&ListenUrl], reached: &[String]) -> Vec<String> {
         ListenUrl::Tcp { host: Host::Ip(ip), .. } if !ip.is_unspecified() => Some(ip.to_string()),
         _ => None,
     });
-    let reached = reached.iter().filter_map(|url| Some(crate::url::host_of(url)?.to_owned()));
+    let reached = reached.iter().filter_map(|url| Some(crate::config::url::host_of(url)?.to_owned()));
     let always = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
     let mut all: Vec<String> = listens.chain(reached).chain(always).collect();
     all.retain(|host| host.parse::<IpAddr>().is_ok() || host.is_ascii());

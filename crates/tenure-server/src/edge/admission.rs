@@ -1,7 +1,8 @@
-//! Counts a call for its client, and refuses it if the client exceeds its request rate.
+//! Counts a call for its client, and refuses it if the client exceeds `--max-client-request-rate`.
 //!
-//! The release of an existing lease or claim is only delayed. Renewals are not limited, and etcd's clients do not repeat a refused unlock.
-//! So the lock would stay held. A client can also mark a call as a release, which at most doubles its rate.
+//! A call that releases an existing lease or *claim* (a key in the queue for a lock) is delayed instead. etcd's clients do not retry a
+//! refused unlock and keep renewing the lease, so the lock would stay held. A client can also mark any call as a release, which at most
+//! doubles its rate.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,8 +21,8 @@ use tonic::codegen::http::{Extensions, HeaderMap};
 use super::Context;
 use crate::calls::caller::Caller;
 use crate::calls::over_limit;
-use crate::clients::Client;
-use crate::handle::Handle;
+use crate::driver::handle::Handle;
+use crate::telemetry::clients::Client;
 
 /// The methods that call [`Context::admit_release`].
 const MAY_RELEASE: [&str; 6] = [
@@ -151,7 +152,7 @@ impl Release {
 fn refuse(ctx: &Context, caller: &Caller, client: &Client) -> Status {
     ctx.clients.count_limited(client);
     let (origin, program) = (&client.origin, client.program.as_str());
-    if let Some(left_out) = ctx.refusal_log.worth_a_line(&format!("{origin:?} {program}")) {
+    if let Some(left_out) = ctx.refusal_log.should_log(&format!("{origin:?} {program}")) {
         let (client, user) = (caller.address().map(tracing::field::display), origin.user.as_deref());
         tracing::warn!(
             client,

@@ -1,5 +1,5 @@
-//! Large requests. Decoding one can take long: 2 MB have room for a million empty operations. Each runtime serves many clients on
-//! one thread, so its helper thread begins the calls with large requests: it decodes and checks them.
+//! Decodes and checks large requests on a helper thread. This can take long, because 2 MB can hold a million empty operations. On the
+//! serving thread, it would delay all other clients of that thread.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

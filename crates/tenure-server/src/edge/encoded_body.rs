@@ -1,4 +1,5 @@
-//! Lets a method of a generated service encode its responses itself. tonic would encode each message alone.
+//! Lets a gRPC method return a response body that it has encoded itself, for example to send many messages in one piece. tonic's
+//! generated code would encode each message separately.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -18,15 +18,16 @@ use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Channel, Server};
 
 use super::{Context, Limits, services};
-use crate::auth::{Auth, Passwords, Settings, Tokens};
+use crate::auth::{Auth, Passwords, Tokens};
 use crate::calls::response_memory::ResponseMemory;
-use crate::handle::Handle;
-use crate::identity::Identity;
-use crate::leaderless::Leaderless;
-use crate::log_limiter::LogLimiter;
-use crate::members::{self, TellMembers};
-use crate::metrics::{Metrics, StreamFailures};
-use crate::to_loop::{Answered, ToLoop};
+use crate::config::identity::Identity;
+use crate::driver::auth_settings::SharedAuthSettings;
+use crate::driver::handle::Handle;
+use crate::driver::leaderless::Leaderless;
+use crate::driver::members::{self, MembersSender};
+use crate::driver::to_loop::{Answered, ToLoop};
+use crate::telemetry::log_limiter::LogLimiter;
+use crate::telemetry::metrics::{Metrics, StreamFailures};
 
 pub(super) const CLUSTER: u64 = 77;
 pub(super) const MEMBER: u64 = 5;
@@ -35,7 +36,7 @@ pub(super) const MEMBER: u64 = 5;
 pub(super) struct Fake {
     pub(super) ctx: Context,
     stop: watch::Sender<bool>,
-    tell: TellMembers,
+    tell: MembersSender,
     lose_leader: watch::Sender<Leaderless>,
 }
 
@@ -54,7 +55,7 @@ pub(super) fn stream_failures() -> StreamFailures {
 pub(super) fn auth() -> Arc<Auth> {
     let passwords = Passwords::start(4).expect("a thread");
     let tokens = Tokens::new(Nanos::from_secs(300));
-    Arc::new(Auth::new(Settings::default(), passwords, tokens, None, Path::new("/nonexistent")))
+    Arc::new(Auth::new(SharedAuthSettings::default(), passwords, tokens, None, Path::new("/nonexistent")))
 }
 
 /// An empty storage. Its directory is already deleted, so nothing is left behind; open files remain usable.
@@ -87,9 +88,9 @@ impl Fake {
                         input: Input::Read { read: Read::Auth(AuthRead::Permission(_)), .. },
                         answer: reply,
                         ..
-                    } => drop(reply.send(Ok((header(9), Answer::Auth(AuthAnswer::Permitted))))),
+                    } => drop(reply.send(Ok((header(9), Answer::Auth(AuthAnswer::Permitted))).into())),
                     ToLoop::Ask { input, answer: reply, .. } => match answer(input) {
-                        Some(answered) => drop(reply.send(answered)),
+                        Some(answered) => drop(reply.send(answered.into())),
                         None => unanswered.push(reply),
                     },
                     ToLoop::Tell(input) => drop(answer(input)),
@@ -181,8 +182,8 @@ impl Fake {
 }
 
 /// The deadline of every wait. Only a test that fails waits so long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
+    tokio::time::timeout(TEST_TIMEOUT, future).await.expect("the wait ends before its deadline")
 }

@@ -1,5 +1,5 @@
-//! Wraps all services. It checks the request metadata that etcd uses, and replaces errors that tonic returns before a service sees the
-//! request with those of etcd.
+//! The middleware around each gRPC service. Before a call, it authenticates the client, applies the rate limit, and checks metadata
+//! such as `grpc-timeout` and `hasleader`. It also rewrites tonic's own errors, such as for oversized messages, into those of etcd.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -17,14 +17,15 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 
 use super::admission::admit;
-use super::deadline::Deadline;
 use super::errors::{self, Invalid};
-use super::leader::{self, Loss, WhileLed};
-use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, lag, large, permission, rust_client, write_id};
+use super::leader::{self, Loss, UntilLeaderLoss};
+use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, lag, large, permission, write_id};
 use crate::calls::CLIENT_VERSION;
-use crate::glimpse::Glimpse;
-use crate::handle;
-use crate::leaderless::Leaderless;
+use crate::calls::deadline::Deadline;
+use crate::compat::rust_client;
+use crate::driver::handle;
+use crate::driver::leaderless::Leaderless;
+use crate::driver::published_status::PublishedStatus;
 
 /// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,13 +74,13 @@ where
 {
     type Response = Response;
     type Error = Infallible;
-    type Future = Passing<S::Future>;
+    type Future = GateFuture<S::Future>;
 
     fn poll_ready(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<(), Infallible>> {
         self.service.poll_ready(cx)
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Passing<S::Future> {
+    fn call(&mut self, request: http::Request<Body>) -> GateFuture<S::Future> {
         let is_auth_enabled = self.ctx.auth.is_enabled();
         let (ctx, make) = (&self.ctx, self.make);
         let mut serve = |request: http::Request<Body>| {
@@ -92,7 +93,7 @@ where
         let (method, headers) = (request.uri().path(), request.headers());
         let is_text = |value: &http::HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
         let is_true = |name: &http::HeaderName| headers.get(name).is_some_and(|value| value == "true");
-        let wording = Wording {
+        let error_rewriter = ErrorRewriter {
             is_txn: method.ends_with("/Txn"),
             is_starting: leader::is_spared(ctx, method, headers),
             request_bytes_max: self.ctx.limits.max_request_bytes,
@@ -103,7 +104,7 @@ where
             Err(status) => (Deadline::Never, Some(status)),
         };
         let timeout = client_timeout(deadline.timeout(), headers);
-        let receipts = write_id::wants_count(headers).then(|| Arc::clone(ctx.handle.glimpse()));
+        let receipts = write_id::wants_count(headers).then(|| Arc::clone(ctx.handle.published_status()));
         let state = if malformed.is_some() {
             State::Refused(malformed)
         } else if is_refused {
@@ -120,7 +121,7 @@ where
             if *self.ctx.leaderless.borrow() >= Leaderless::RefusesCalls {
                 State::refused(errors::no_leader())
             } else {
-                let loss = leader::loss(ctx, method, wording.is_starting);
+                let loss = leader::loss(ctx, method, error_rewriter.is_starting);
                 serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
             }
         } else if lag::is_watch(method) {
@@ -129,7 +130,7 @@ where
         } else {
             serve(request).map_or_else(State::refused, State::Passed)
         };
-        Passing { state, timeout, deadline, wording, receipts }
+        GateFuture { state, timeout, deadline, error_rewriter, receipts }
     }
 }
 
@@ -138,21 +139,20 @@ fn client_timeout(sent: Option<Duration>, headers: &http::HeaderMap) -> ClientTi
         Some(timeout) if timeout > SHORT_TIMEOUT => {
             ClientTimeout::After(u64::try_from(timeout.as_nanos()).map_or(Nanos::MAX, Nanos))
         }
-        // Earlier Rust clients send no timeout, and leave a member only after an error.
-        None if rust_client::is_early(headers) => ClientTimeout::InAHurry,
+        None if rust_client::wants_fail_fast(headers) => ClientTimeout::FailFast,
         Some(_) | None => ClientTimeout::Unknown,
     }
 }
 
 /// A request that has passed the checks or was refused.
-pub(super) struct Passing<F> {
+pub(super) struct GateFuture<F> {
     state: State<F>,
     /// When it has passed, the call is dropped with its unfinished work. A write that was proposed may still be applied.
     deadline: Deadline,
     timeout: ClientTimeout,
-    wording: Wording,
+    error_rewriter: ErrorRewriter,
     /// Set if the response gets the count of receipts.
-    receipts: Option<Arc<Glimpse>>,
+    receipts: Option<Arc<PublishedStatus>>,
 }
 
 enum State<F> {
@@ -208,7 +208,7 @@ where
     }
 }
 
-impl<F> Future for Passing<F>
+impl<F> Future for GateFuture<F>
 where
     F: Future<Output = Result<Response, Infallible>> + Unpin,
 {
@@ -228,30 +228,30 @@ where
                 if response.extensions().get::<large::Encoded>().is_some() {
                     return response;
                 }
-                response.map(|body| Body::new(WhileLed::new(body, loss)))
+                response.map(|body| Body::new(UntilLeaderLoss::new(body, loss)))
             }),
         });
         let Poll::Ready(Ok(mut response)) = answered else {
             return self.deadline.poll(cx).map(|over| Ok(over.into_http()));
         };
-        if let Some(count) = self.receipts.as_deref().and_then(Glimpse::receipt_count) {
+        if let Some(count) = self.receipts.as_deref().and_then(PublishedStatus::receipt_count) {
             response.headers_mut().insert(&write_id::RECEIPT_COUNT, count.into());
         }
         // If an error ends a call before its first message, the response has its status as an extension.
-        let better = response.extensions().get::<Status>().and_then(|status| self.wording.of(status));
+        let better = response.extensions().get::<Status>().and_then(|status| self.error_rewriter.of(status));
         Poll::Ready(Ok(better.map_or(response, Status::into_http)))
     }
 }
 
 /// Replaces the texts of errors.
 #[derive(Clone, Copy)]
-pub(super) struct Wording {
+pub(super) struct ErrorRewriter {
     pub(super) is_txn: bool,
     pub(super) is_starting: bool,
     pub(super) request_bytes_max: usize,
 }
 
-impl Wording {
+impl ErrorRewriter {
     /// The error that etcd's clients need, mostly if tonic could not read a message. `None` if it is the same.
     pub(super) fn of(self, status: &Status) -> Option<Status> {
         match status.code() {

@@ -1,11 +1,12 @@
-//! Ends the calls that would stay silent while this member's disk lags. The replica itself fails writes, reads and renewals.
+//! Ends watches with an error if this member falls behind the cluster because its disk is slow or hangs. Otherwise they would get no
+//! events, and their clients would not switch to another member. The replica itself fails writes, reads and renewals.
 
 use tenure_replica::Lag;
 use tokio::time::sleep;
 use tonic::Status;
 
 use super::{Context, errors};
-use crate::handle::STUCK_PAUSE;
+use crate::driver::handle::STUCK_PAUSE;
 
 pub(super) fn is_watch(method: &str) -> bool {
     matches!(
@@ -30,10 +31,10 @@ impl Context {
 pub(super) fn end_of_watch(ctx: &Context, requires_leader: bool) -> impl Future<Output = Status> + use<> {
     let (left_behind, stuck) = (ctx.lags(Lag::LeftBehind), ctx.lags(Lag::Stuck));
     // This client may know no other member. So its watch gets time to deliver what a slow disk still persists.
-    let respite = (*ctx.lag.borrow() > Lag::None).then_some(ctx.limits.request_timeout);
+    let grace_period = (*ctx.lag.borrow() > Lag::None).then_some(ctx.limits.request_timeout);
     let left_behind = async move {
-        if let Some(respite) = respite {
-            sleep(respite).await;
+        if let Some(grace_period) = grace_period {
+            sleep(grace_period).await;
         }
         left_behind.await;
     };

@@ -13,7 +13,7 @@ use tonic::codegen::{Bytes, http};
 
 use super::{Context, errors, lag};
 use crate::calls::CLIENT_VERSION;
-use crate::leaderless::Leaderless;
+use crate::driver::leaderless::Leaderless;
 
 /// etcd's Go client gives its watches or leases up if these fail with `no leader`. They cannot on a member of etcd that is starting,
 /// because it serves nothing before it has a leader.
@@ -26,20 +26,20 @@ pub(super) type Loss = Pin<Box<dyn Future<Output = Status> + Send>>;
 /// Whether the call gets [`errors::starting`] instead of `no leader`. Other clients than etcd's, which sends its version, rely on
 /// the usual text.
 pub(super) fn is_spared(ctx: &Context, method: &str, headers: &http::HeaderMap) -> bool {
-    ctx.handle.glimpse().is_starting()
+    ctx.handle.published_status().is_starting()
         && SPARED_AT_START.contains(&method)
         && headers.contains_key(&CLIENT_VERSION)
 }
 
 pub(super) fn loss(ctx: &Context, method: &str, is_spared: bool) -> Loss {
     let mut leaderless = ctx.leaderless.clone();
-    let spared = is_spared.then(|| Arc::clone(ctx.handle.glimpse()));
+    let spared = is_spared.then(|| Arc::clone(ctx.handle.published_status()));
     let has_no_leader = async move {
         if leaderless.wait_for(|now| *now >= Leaderless::EndsStreams).await.is_err() {
             // The server is stopping, and the stream ends with the error for that.
             std::future::pending::<()>().await;
         }
-        if spared.is_some_and(|glimpse| glimpse.is_starting()) {
+        if spared.is_some_and(|published_status| published_status.is_starting()) {
             errors::starting()
         } else {
             errors::no_leader()
@@ -59,19 +59,19 @@ pub(super) fn loss(ctx: &Context, method: &str, is_spared: bool) -> Loss {
 }
 
 /// The body of a response that ends with a [`Loss`].
-pub(super) struct WhileLed {
+pub(super) struct UntilLeaderLoss {
     body: Body,
     loss: Loss,
     ended: bool,
 }
 
-impl WhileLed {
-    pub(super) fn new(body: Body, loss: Loss) -> WhileLed {
-        WhileLed { body, loss, ended: false }
+impl UntilLeaderLoss {
+    pub(super) fn new(body: Body, loss: Loss) -> UntilLeaderLoss {
+        UntilLeaderLoss { body, loss, ended: false }
     }
 }
 
-impl HttpBody for WhileLed {
+impl HttpBody for UntilLeaderLoss {
     type Data = Bytes;
     type Error = Status;
 

@@ -1,5 +1,5 @@
-//! Who may call what, once users must log in. The replicated state checks all access to keys, leases, users and roles. This file checks the
-//! calls that it does not see.
+//! Checks who may call which method when authentication is on. The replicated state itself checks all access to keys, leases, users and
+//! roles. This file covers the remaining calls.
 
 use tenure_replica::input::{Consistency, Rank};
 use tenure_state::refusal::Refusal;
@@ -9,7 +9,7 @@ use tonic::codegen::http::request::Parts;
 use super::admission::admit;
 use super::{Context, errors};
 use crate::calls::caller::Caller;
-use crate::handle::Handle;
+use crate::driver::handle::Handle;
 
 /// What a call needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ pub(super) async fn check(ctx: &Context, request: &Parts) -> Result<Handle, Stat
 fn log_missing_login(ctx: &Context, caller: &Caller, call: &str) {
     let agent = caller.client().map_or("", |client| &client.program);
     let refusal = format!("{:?} {agent}", caller.address().map(|address| address.ip()));
-    let Some(left_out) = ctx.refusal_log.worth_a_line(&refusal) else { return };
+    let Some(left_out) = ctx.refusal_log.should_log(&refusal) else { return };
     let client = caller.address().map(|address| address.to_string());
     tracing::warn!(client, agent, call, left_out, "refused a request, because the client did not log in");
 }

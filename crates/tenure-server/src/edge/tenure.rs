@@ -1,4 +1,5 @@
-//! `tenure.v1`: leases with all that etcd's API cannot express. [`from_proto`] checks requests, [`to_proto`] builds responses.
+//! Tenure's own gRPC API, `tenure.v1`, with the lease features that etcd's API lacks. This file has the Leases service. [`from_proto`]
+//! checks requests, and [`to_proto`] builds responses.
 
 mod caches;
 mod claim_budget;
@@ -39,12 +40,12 @@ use self::old_client::OldClient;
 use self::to_proto::Describer;
 pub(crate) use self::transactions::Transactions;
 pub(crate) use self::upgrades::Upgrades;
-use crate::audit::{Access, Subject};
 use crate::calls::caller::Caller;
+use crate::driver::handle::Handle;
 use crate::edge::admission::Release;
 use crate::edge::large::Weighed;
 use crate::edge::{Context, errors};
-use crate::handle::Handle;
+use crate::telemetry::audit::{Access, Subject};
 
 /// Approximate memory for a lease in a response, without its keys.
 const LEASE_BYTES: usize = 300;

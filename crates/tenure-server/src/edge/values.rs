@@ -1,4 +1,5 @@
-//! Reads the evicted values that responses return. The main loop takes no part in that.
+//! Reads *evicted* values for responses: large values that were removed from memory, and are only in the checkpoint on disk. The main
+//! loop does not take part, so it never waits for these reads.
 
 use std::sync::Arc;
 use std::time::Duration;

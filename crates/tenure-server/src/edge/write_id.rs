@@ -1,4 +1,5 @@
-//! The metadata with which a client makes a write safe to repeat. See [`tenure_state::receipts`].
+//! Parses the *write ID* in the metadata of a call. The cluster applies a write with an ID at most once, so the client can safely retry
+//! it. See [`tenure_state::receipts`].
 
 use std::borrow::Cow;
 
@@ -10,7 +11,7 @@ use tonic::{Request, Status};
 
 use super::Context;
 use crate::calls::caller::Caller;
-use crate::handle::Handle;
+use crate::driver::handle::Handle;
 
 /// A receipt count, a dash, and 32 random hex digits.
 static WRITE_ID: HeaderName = HeaderName::from_static("tenure-write-id");

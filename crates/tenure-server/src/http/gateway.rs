@@ -22,10 +22,10 @@ pub(super) use self::errors::not_found;
 pub(super) use self::response::Chunks;
 use self::response::Messages;
 pub(super) use self::routes::{Route, route};
-use super::{Api, FrontBody, Http};
+use super::{Api, Http, RouterBody};
+use crate::calls::deadline::Deadline;
 use crate::calls::request_memory::Share;
 use crate::edge::MESSAGE_OVERHEAD_BYTES;
-use crate::edge::deadline::Deadline;
 
 /// Headers with this prefix are the metadata of the call.
 const METADATA_PREFIX: &str = "grpc-metadata-";
@@ -48,7 +48,7 @@ impl Gateway {
         api: &Api,
         route: &'static Route,
         request: Request<B>,
-    ) -> Response<FrontBody>
+    ) -> Response<RouterBody>
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Send,
@@ -69,7 +69,7 @@ impl Gateway {
         api: &Api,
         route: &'static Route,
         request: Request<B>,
-    ) -> Result<Response<FrontBody>, Status>
+    ) -> Result<Response<RouterBody>, Status>
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Send,

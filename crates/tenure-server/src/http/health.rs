@@ -6,7 +6,7 @@ use hyper::{Response, StatusCode};
 use tenure_replica::effect::Failure;
 use tenure_replica::input::Consistency;
 
-use super::{FrontBody, Http, JSON, TEXT, plain};
+use super::{Http, JSON, RouterBody, TEXT, plain};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
@@ -52,7 +52,7 @@ pub(super) fn is_probe(path: &str) -> bool {
 impl Http {
     /// `/health`: the status and a reason. `exclude=NOSPACE` ignores this alarm. `serializable=true` checks only this member, and not
     /// whether the cluster has a leader.
-    pub(super) async fn health(&self, query: &str) -> Response<FrontBody> {
+    pub(super) async fn health(&self, query: &str) -> Response<RouterBody> {
         match self.unhealthy(query).await {
             None => {
                 self.metrics.health_success.inc();
@@ -74,7 +74,7 @@ impl Http {
             Err(failure) => return Some(format!("RANGE ERROR:{}", words(failure))),
         };
         let excluded = |name: &str| parameters(query, "exclude").any(|exclude| exclude == name);
-        for (_, alarm) in status.troubles() {
+        for (_, alarm) in status.health_alarms() {
             let name = alarm.name();
             if !excluded(name) {
                 return Some(format!("ALARM {name}"));
@@ -89,7 +89,7 @@ impl Http {
     }
 
     /// `/livez` and `/readyz`, and a path below them for each of their checks.
-    pub(super) async fn probe(&self, path: &str, query: &str) -> Response<FrontBody> {
+    pub(super) async fn probe(&self, path: &str, query: &str) -> Response<RouterBody> {
         let (kind, checks) = checks(path).expect("only paths of checks come here");
         let verbose = query.split('&').any(|parameter| parameter.split('=').next() == Some("verbose"));
         let mut lines = String::new();

@@ -8,7 +8,7 @@ use tenure_state::command::Alarm;
 use tenure_state::ids::MemberId;
 
 use super::*;
-use crate::to_loop::ToLoop;
+use crate::driver::to_loop::ToLoop;
 
 /// The answers of the replica.
 #[derive(Clone, Default)]
@@ -37,11 +37,12 @@ fn http(script: Script) -> Http {
                 (Read::Barrier, None) => Ok((Header::default(), Answer::Barrier)),
                 (other, None) => panic!("nobody here asks for {other:?}"),
             };
-            let _ = answer.send(answered);
+            let _ = answer.send(answered.into());
         }
     });
     let metrics = Arc::new(Metrics::new(MemberId(1), 1, false));
     Http {
+        tls: Vec::new(),
         handle: Handle::new(to_loop),
         audit: Arc::default(),
         response_memory: Arc::new(ResponseMemory::new(1 << 30, &metrics)),

@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, watch};
 
-use super::worker::{Counted, Dealt};
+use super::worker::{AcceptedConnection, Counted};
 use super::{DESCRIPTORS_FOR_METRICS, Listening, Phase, Scope, stops};
-use crate::metrics::Metrics;
-use crate::strangers::Strangers;
+use crate::telemetry::metrics::Metrics;
+use crate::tls::pending_handshakes::PendingHandshakes;
 
 /// Pause after a failure to accept, for example because there are no free descriptors. It grows with each failure.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -19,10 +19,10 @@ const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Accepts connections on all listeners and distributes them.
 pub(super) struct Acceptor {
-    pub(super) workers: Vec<mpsc::UnboundedSender<Dealt>>,
+    pub(super) workers: Vec<mpsc::UnboundedSender<AcceptedConnection>>,
     pub(super) metrics: Arc<Metrics>,
     pub(super) connections_max: i64,
-    pub(super) handshakes: Strangers,
+    pub(super) handshakes: PendingHandshakes,
     pub(super) stopping: watch::Receiver<Phase>,
 }
 
@@ -66,7 +66,12 @@ impl Acceptor {
                     let worker = turn.fetch_add(1, Ordering::Relaxed) % self.workers.len();
                     let handshake = security.clone().map(|security| (security, self.handshakes.add()));
                     // If the worker has ended, the server is stopping.
-                    let _ = self.workers[worker].send(Dealt { connection, scope, handshake, counted });
+                    let _ = self.workers[worker].send(AcceptedConnection {
+                        connection,
+                        scope,
+                        handshake,
+                        counted,
+                    });
                 }
                 // The client has disconnected before the connection was accepted.
                 Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionAborted) => {}

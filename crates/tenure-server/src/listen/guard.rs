@@ -40,7 +40,7 @@ pub(super) struct Guarded<S> {
     inner: S,
     requests: Requests,
     frames: Frames,
-    signs: Arc<Signs>,
+    socket_state: Arc<SocketState>,
     has_written: bool,
     /// Whether the HTTP library waits for data, and so notices the end of the connection.
     is_awaited: bool,
@@ -50,7 +50,7 @@ pub(super) struct Guarded<S> {
 
 /// The state that the socket shares with its guard.
 #[derive(Default)]
-struct Signs {
+struct SocketState {
     /// The client has sent enough to begin a request or a handshake. Those have their own timeouts.
     opened: AtomicBool,
     flooding: AtomicBool,
@@ -71,7 +71,7 @@ pub(super) enum Misbehaviour {
 
 /// Resolves when the connection must be closed. It must be polled after the connection, in the same task.
 pub(super) struct Guard {
-    signs: Arc<Signs>,
+    socket_state: Arc<SocketState>,
     opening: Option<Pin<Box<Sleep>>>,
     closing: Option<Pin<Box<Sleep>>>,
     unread: Unread,
@@ -94,16 +94,16 @@ impl Default for Waits {
 
 impl<S> Guarded<S> {
     pub(super) fn new(inner: S, waits: Waits) -> (Guarded<S>, Guard) {
-        let signs = Arc::new(Signs::default());
+        let socket_state = Arc::new(SocketState::default());
         let opening = Some(Box::pin(sleep(waits.opening)));
-        let unread = Unread::new(signs.reading.clone(), waits.unread);
-        let guard = Guard { signs: signs.clone(), opening, closing: None, unread };
+        let unread = Unread::new(socket_state.reading.clone(), waits.unread);
+        let guard = Guard { socket_state: socket_state.clone(), opening, closing: None, unread };
         (
             Guarded {
                 inner,
                 requests: Requests::default(),
                 frames: Frames::new(),
-                signs,
+                socket_state,
                 has_written: false,
                 is_awaited: false,
                 ahead: None,
@@ -117,7 +117,7 @@ impl<S> Guarded<S> {
     fn written(&mut self, result: &Poll<io::Result<usize>>, bufs: &[io::IoSlice<'_>]) {
         let Poll::Ready(Ok(mut bytes)) = *result else { return self.requests.streams.blocked() };
         self.has_written = true;
-        self.signs.reading.written();
+        self.socket_state.reading.written();
         self.frames.written(bytes);
         if !self.frames.is_http2 {
             return;
@@ -132,7 +132,7 @@ impl<S> Guarded<S> {
 
     fn look_for_flood(&self) {
         if self.frames.is_flood() || self.requests.streams.is_flood() {
-            self.signs.flooding.store(true, Ordering::Relaxed);
+            self.socket_state.flooding.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -140,7 +140,7 @@ impl<S> Guarded<S> {
 impl Guard {
     /// Shared with the calls of the connection, which record here that they wait for the client to read.
     pub(super) fn reading(&self) -> Arc<Reading> {
-        self.signs.reading.clone()
+        self.socket_state.reading.clone()
     }
 }
 
@@ -148,17 +148,17 @@ impl Future for Guard {
     type Output = Misbehaviour;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Misbehaviour> {
-        let Guard { signs, opening, closing, unread } = self.get_mut();
-        if signs.flooding.load(Ordering::Relaxed) {
+        let Guard { socket_state, opening, closing, unread } = self.get_mut();
+        if socket_state.flooding.load(Ordering::Relaxed) {
             return Poll::Ready(Misbehaviour::Flooding);
         }
-        if signs.opened.load(Ordering::Relaxed) {
+        if socket_state.opened.load(Ordering::Relaxed) {
             *opening = None;
         }
         if Pin::new(unread).poll(cx).is_ready() {
             return Poll::Ready(Misbehaviour::Unread);
         }
-        if signs.hung_up.load(Ordering::Relaxed) {
+        if socket_state.hung_up.load(Ordering::Relaxed) {
             let closing = closing.get_or_insert_with(|| Box::pin(sleep(HUNG_UP_WAIT)));
             return closing.as_mut().poll(cx).map(|()| Misbehaviour::HungUp);
         }
@@ -173,7 +173,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guarded<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         // Stops reading from a client that floods the server. The guard closes the connection in the same turn.
-        if this.signs.flooding.load(Ordering::Relaxed) {
+        if this.socket_state.flooding.load(Ordering::Relaxed) {
             return Poll::Pending;
         }
         let before = buf.filled().len();
@@ -187,7 +187,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Guarded<S> {
         }
         this.frames.pass(&buf.filled()[before..]);
         if this.frames.opened() {
-            this.signs.opened.store(true, Ordering::Relaxed);
+            this.socket_state.opened.store(true, Ordering::Relaxed);
         }
         this.look_for_flood();
         Poll::Ready(Ok(()))
@@ -205,7 +205,7 @@ impl<S: AsyncRead + Unpin> Guarded<S> {
         let mut buf = ReadBuf::new(&mut byte);
         if self.requests.poll_read(&mut self.inner, cx, &mut buf).is_ready() {
             self.ahead = buf.filled().first().copied();
-            self.signs.hung_up.store(self.ahead.is_none(), Ordering::Relaxed);
+            self.socket_state.hung_up.store(self.ahead.is_none(), Ordering::Relaxed);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Keeps harmless frames away from the counters of the HTTP/2 library that only grow, and so would close each connection one day.
+//! Works around three limits of the HTTP/2 library, `h2`. It counts certain frames over the whole life of a connection, and closes the
+//! connection at a limit. Normal clients send such frames too, so every long-lived connection would eventually be closed.
 //!
 //! | the library counts | limit | remedy |
 //! |---|---|---|

@@ -23,15 +23,15 @@ use crate::calls::request_memory::RequestMemory;
 use crate::calls::response_memory::ResponseMemory;
 use crate::calls::services::{Services, named};
 use crate::config::{Asked, Host};
-use crate::handle::Handle;
+use crate::driver::handle::Handle;
 use crate::http::Http;
 use crate::http::gateway::Gateway;
 
 /// The deadline of every wait. Only a test that fails waits so long.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
+    tokio::time::timeout(TEST_TIMEOUT, future).await.expect("the wait ends before its deadline")
 }
 
 /// Responds to each call with one message, after a delay that depends on the path.
@@ -112,6 +112,7 @@ fn serve_with(
     let metrics = Arc::new(Metrics::new(MemberId(1), 1, false));
     let room = Arc::new(ResponseMemory::new(config.response_memory_bytes, &metrics));
     let http = Arc::new(Http {
+        tls: Vec::new(),
         // Requests to the replica are never answered.
         handle: Handle::new(tenure_mailbox::mailbox().0),
         metrics: metrics.clone(),
@@ -124,10 +125,13 @@ fn serve_with(
         started: Instant::now(),
     });
     let gateway = Some(Gateway::new(config.max_request_bytes));
-    let everything =
-        Front::new(Services::new(vec![named(Echo { room }), named(gateway::Endless)]), gateway, http.clone());
+    let everything = Router::new(
+        Services::new(vec![named(Echo { room }), named(gateway::Endless)]),
+        gateway,
+        http.clone(),
+    );
     let serving =
-        bound.serve(config, metrics.clone(), everything, Front::metrics_only(http)).expect("threads");
+        bound.serve(config, metrics.clone(), everything, Router::metrics_only(http)).expect("threads");
     Running { serving, metrics, urls, metrics_urls }
 }
 
@@ -166,7 +170,7 @@ fn http_over_ipv4_ipv6_localhost_and_a_socket_file() {
     assert!(get(UnixStream::connect(&path).expect("a connection"), "/version").contains("200 OK"));
     let metrics = address(&running.metrics_urls[0]);
     // Earlier connections count until the server notices that they are closed.
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TEST_TIMEOUT;
     while !get(TcpStream::connect(metrics).expect("a connection"), "/metrics")
         .contains("\ntenure_connections 1\n")
     {
@@ -258,7 +262,7 @@ fn clients_cannot_use_up_the_descriptors_of_files_and_metrics() {
     let running = serve(bound, &config);
     let connect = |url| {
         let stream = TcpStream::connect(address(url)).expect("the backlog has room");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a time");
         stream
     };
     let idle = [connect(&running.urls[0]), connect(&running.urls[0])];
@@ -333,7 +337,7 @@ async fn calls_of_one_connection_and_headers_of_one_call_are_bounded() {
 }
 
 fn sample(metrics: &Metrics, name: &str) -> f64 {
-    let scraped = metrics.render(None);
+    let scraped = metrics.render(None, &[]);
     let line = scraped.lines().find(|line| line.starts_with(name)).unwrap_or_else(|| panic!("no {name}"));
     line.rsplit_once(' ').expect("a value").1.parse().expect("a number")
 }
@@ -380,7 +384,7 @@ async fn a_drain_lets_calls_finish_and_closes_every_connection() {
 
     running.serving.drain();
     // The waits below fail if the drain needs its whole time limit.
-    let finished = tokio::task::spawn_blocking(move || running.serving.finish(2 * PATIENCE));
+    let finished = tokio::task::spawn_blocking(move || running.serving.finish(2 * TEST_TIMEOUT));
     assert_eq!(within(slow).await.expect("no panic").expect("the call finishes"), "0");
     within(idle_end).await.expect("no panic").expect("the idle connection is closed in order");
     within(busy_end).await.expect("no panic").expect("the busy connection is closed in order");
@@ -416,7 +420,7 @@ const PING: &[u8] = &[0, 0, 8, 6, 0, 0, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8];
 
 /// Reads until the server closes the connection.
 fn read_to_end(mut stream: TcpStream) -> Vec<u8> {
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a time");
     let (mut all, mut piece) = (Vec::new(), [0; 4096]);
     loop {
         match stream.read(&mut piece) {
@@ -470,7 +474,7 @@ fn calls_are_answered_whatever_their_authority_is() {
     const DATA: u8 = 0;
     let running = start(&[URL]);
     let mut stream = TcpStream::connect(address(&running.urls[0])).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a time");
     let frame = |kind, flags, number, payload: &[u8]| {
         [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, number], payload].concat()
     };
@@ -585,7 +589,7 @@ async fn status_of(response: h2::client::ResponseFuture) -> String {
 }
 
 async fn until(metrics: &Metrics, name: &str, wanted: impl Fn(f64) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !wanted(sample(metrics, name)) {
         assert!(Instant::now() < deadline, "{name} is {}", sample(metrics, name));
         tokio::time::sleep(Duration::from_millis(5)).await;

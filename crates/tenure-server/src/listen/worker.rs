@@ -16,11 +16,10 @@ use tokio_rustls::server::TlsStream;
 use super::bind::Connection;
 use super::guard::{Guarded, Misbehaviour, Waits};
 use super::{Phase, Scope, Security, stops};
-use crate::auth::CertifiedName;
-use crate::http::Front;
-use crate::metrics::Metrics;
-use crate::tls::Tls;
-use crate::to_loop::Home;
+use crate::driver::to_loop::ReplyQueue;
+use crate::http::Router;
+use crate::telemetry::metrics::Metrics;
+use crate::tls::{CertifiedName, Tls};
 
 /// A client that floods the server gets a GOAWAY. Its connection is closed after this time.
 const FLOOD_GRACE: Duration = Duration::from_secs(1);
@@ -28,7 +27,7 @@ const FLOOD_GRACE: Duration = Duration::from_secs(1);
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 
 /// An accepted connection for a worker.
-pub(super) struct Dealt {
+pub(super) struct AcceptedConnection {
     pub(super) connection: Connection,
     pub(super) scope: Scope,
     /// For TLS, with the signal that ends the handshake if there are too many.
@@ -56,24 +55,28 @@ type Held = (Counted, mpsc::Sender<()>);
 /// Serves its connections on one thread.
 pub(super) struct Worker {
     pub(super) http: Builder<TokioExecutor>,
-    pub(super) everything: Front,
-    pub(super) metrics_only: Front,
+    pub(super) everything: Router,
+    pub(super) metrics_only: Router,
     pub(super) metrics: Arc<Metrics>,
     pub(super) waits: Waits,
     pub(super) stopping: watch::Receiver<Phase>,
 }
 
 impl Worker {
-    pub(super) fn run(mut self, runtime: tokio::runtime::Runtime, mut queue: mpsc::UnboundedReceiver<Dealt>) {
+    pub(super) fn run(
+        mut self,
+        runtime: tokio::runtime::Runtime,
+        mut queue: mpsc::UnboundedReceiver<AcceptedConnection>,
+    ) {
         // Each connection holds a clone of the sender. So the channel closes when all connections are closed.
         let (open, mut all_closed) = mpsc::channel::<()>(1);
         // Bounded by the number of connections, like the other queue.
         let (secured, mut handshakes) = mpsc::unbounded_channel();
         runtime.block_on(async {
-            Home::settle();
+            ReplyQueue::install();
             loop {
                 tokio::select! {
-                    Some(dealt) = queue.recv() => self.serve(dealt, &secured, open.clone()),
+                    Some(accepted) = queue.recv() => self.serve(dealt, &secured, open.clone()),
                     Some(Secured { stream, client, scope, held }) = handshakes.recv() => match stream {
                         Stream::Tls(stream) => {
                             let name = Tls::name_of(&stream);
@@ -103,8 +106,13 @@ impl Worker {
         runtime.shutdown_background();
     }
 
-    fn serve(&self, dealt: Dealt, secured: &mpsc::UnboundedSender<Secured>, open: mpsc::Sender<()>) {
-        let Dealt { connection, scope, handshake, counted } = dealt;
+    fn serve(
+        &self,
+        accepted: AcceptedConnection,
+        secured: &mpsc::UnboundedSender<Secured>,
+        open: mpsc::Sender<()>,
+    ) {
+        let AcceptedConnection { connection, scope, handshake, counted } = accepted;
         let held = (counted, open);
         let served = match connection {
             Connection::Tcp(stream) => prepare(&stream).and_then(|()| {
@@ -171,15 +179,15 @@ impl Worker {
     ) where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let front = match scope {
+        let router = match scope {
             Scope::Everything => &self.everything,
             Scope::Metrics => &self.metrics_only,
         };
         let (stream, guard) = Guarded::new(stream, self.waits);
-        let front = front.on(guard.reading(), client, name);
+        let router = router.on(guard.reading(), client, name);
         let metrics = self.metrics.clone();
         // With `pin!`, the task would have room for the connection twice: before and after it is moved.
-        let mut serving = Box::pin(self.http.serve_connection(TokioIo::new(stream), front).into_owned());
+        let mut serving = Box::pin(self.http.serve_connection(TokioIo::new(stream), router).into_owned());
         let connection_bytes = size_of_val(&*serving);
         let mut stopping = self.stopping.clone();
         let task = async move {

@@ -10,7 +10,7 @@ use socket2::Socket;
 use super::Usage;
 
 /// Closes a connection whose data or probes are not acknowledged within this time.
-pub(crate) fn give_up_after(socket: &Socket, time: Duration) -> io::Result<()> {
+pub(crate) fn set_ack_timeout(socket: &Socket, time: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(time))
 }
 

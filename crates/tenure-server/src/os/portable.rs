@@ -10,7 +10,7 @@ use super::Usage;
 
 /// Closes an idle connection whose probes, one each second, are not acknowledged within this time. A connection with unacknowledged data
 /// ends only when writes to it stall.
-pub(crate) fn give_up_after(socket: &Socket, time: Duration) -> io::Result<()> {
+pub(crate) fn set_ack_timeout(socket: &Socket, time: Duration) -> io::Result<()> {
     // Systems limit the number of probes.
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_retries(time.as_secs().clamp(1, 100) as u32))
 }

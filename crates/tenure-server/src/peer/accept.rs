@@ -22,18 +22,18 @@ use super::hello::{HELLO_BYTES_MAX, refuse};
 use super::link::{Link, PeerAddress};
 use super::roster::{Admitted, INBOX_BYTES_MAX, Roster};
 use super::{PeerListener, snapshot, socket};
-use crate::etcd_lines;
-use crate::metrics::peer::label;
-use crate::strangers::Strangers;
+use crate::compat::etcd_lines;
+use crate::driver::to_loop::ToLoop;
+use crate::telemetry::metrics::peer::label;
 use crate::tls::Tls;
-use crate::to_loop::ToLoop;
+use crate::tls::pending_handshakes::PendingHandshakes;
 
 /// Maximum time until a caller has sent its hello.
 const HELLO_WAIT: Duration = Duration::from_secs(3);
 /// Maximum number of connections without a hello. If there are more, the oldest is closed. Members send their hello at once.
-const STRANGERS_MAX: usize = 16;
+const PENDING_HANDSHAKES_MAX: usize = 16;
 /// How long a refused caller has to read the reason.
-const FAREWELL: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 /// After this much at once, more may be waiting, and this thread may run turn after turn for it. Queued heartbeats go first.
 const YIELD_BYTES: usize = 2 << 10;
@@ -45,13 +45,19 @@ pub(super) async fn listen(roster: Rc<Roster>, listener: PeerListener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "cannot listen on the peer URL"),
     };
-    let strangers = Strangers::default();
+    let pending_handshakes = PendingHandshakes::default();
     loop {
         match listener.accept().await {
             Ok((stream, caller)) => {
-                strangers.close_oldest(|_| STRANGERS_MAX - 1);
-                let told_to_go = strangers.add();
-                tokio::task::spawn_local(greet(Rc::clone(&roster), tls.clone(), stream, caller, told_to_go));
+                pending_handshakes.close_oldest(|_| PENDING_HANDSHAKES_MAX - 1);
+                let must_close = pending_handshakes.add();
+                tokio::task::spawn_local(handshake_and_answer(
+                    Rc::clone(&roster),
+                    tls.clone(),
+                    stream,
+                    caller,
+                    must_close,
+                ));
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
@@ -64,19 +70,19 @@ pub(super) async fn listen(roster: Rc<Roster>, listener: PeerListener) {
 }
 
 /// Performs the handshake of TLS, if the URL has it, and answers the caller.
-async fn greet(
+async fn handshake_and_answer(
     roster: Rc<Roster>,
     tls: Option<Arc<Tls>>,
     stream: TcpStream,
     caller: SocketAddr,
-    mut told_to_go: oneshot::Receiver<()>,
+    mut must_close: oneshot::Receiver<()>,
 ) {
     let accepted = tokio::select! {
         accepted = timeout(HELLO_WAIT, Link::accept(tls.as_deref(), stream)) => accepted,
-        Ok(()) = &mut told_to_go => return,
+        Ok(()) = &mut must_close => return,
     };
     match accepted {
-        Ok(Ok(link)) => answer(roster, link, caller, told_to_go).await,
+        Ok(Ok(link)) => answer(roster, link, caller, must_close).await,
         // As without TLS, a port check is not worth a line.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {}
         Ok(Err(error)) => roster.log_refused(caller, &error.to_string()),
@@ -84,11 +90,11 @@ async fn greet(
     }
 }
 
-async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, told_to_go: oneshot::Receiver<()>) {
+async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, must_close: oneshot::Receiver<()>) {
     let mut arrived = BytesMut::new();
     let hello = tokio::select! {
         hello = timeout(HELLO_WAIT, hello(&roster, &mut stream, &mut arrived)) => hello,
-        Ok(()) = told_to_go => return,
+        Ok(()) = must_close => return,
     };
     let hello = match hello {
         Ok(Ok(Some(hello))) => hello,
@@ -97,10 +103,10 @@ async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, told_t
         Ok(Err(error)) => return roster.log_refused(caller, &error.to_string()),
         Err(_) => return roster.log_refused(caller, "it does not say who it is"),
     };
-    let refusal = match roster.me.judge(&hello) {
+    let refusal = match roster.me.validate(&hello) {
         Ok(pb::Purpose::Messages) => match roster.admit(&hello) {
-            Ok((admitted, words)) => {
-                let why = receive(&roster, &hello, &admitted, words, &mut stream, arrived).await;
+            Ok((admitted, answers)) => {
+                let why = receive(&roster, &hello, &admitted, answers, &mut stream, arrived).await;
                 roster.hung_up(&admitted);
                 match why {
                     None => return,
@@ -115,10 +121,12 @@ async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, told_t
                 Some(members) => pb::answer::Answer::Members(members),
                 None => pb::answer::Answer::Refusal(refuse("this member does not know its cluster yet")),
             };
-            return farewell(&roster, stream, answer).await;
+            return answer_and_drain(&roster, stream, answer).await;
         }
         Ok(pb::Purpose::Snapshot) => match snapshot::receive(&roster, &hello, &mut stream, arrived).await {
-            Ok(()) => return farewell(&roster, stream, pb::answer::Answer::Taken(pb::Taken {})).await,
+            Ok(()) => {
+                return answer_and_drain(&roster, stream, pb::answer::Answer::Taken(pb::Taken {})).await;
+            }
             Err(refusal) => refusal,
         },
         // The other end waits for this member's hello, so it gets no answer.
@@ -130,7 +138,7 @@ async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, told_t
     if hello.cluster == roster.me.cluster && ![0, roster.me.member.0].contains(&hello.to) {
         roster.log_mismatch(MemberId(hello.to));
     }
-    farewell(&roster, stream, pb::answer::Answer::Refusal(refusal)).await;
+    answer_and_drain(&roster, stream, pb::answer::Answer::Refusal(refusal)).await;
 }
 
 /// Opens a connection to a member that cannot dial this one and has asked for it. After that, it is used as if the other member had dialed.
@@ -147,8 +155,8 @@ pub(super) async fn call_back(roster: Rc<Roster>, member: MemberId, peer_address
         return tracing::warn!(%member, %error, "lost a connection that a member had requested");
     }
     // The connection does not count as one without a hello, so nothing tells it to close.
-    let (_, told_to_go) = oneshot::channel();
-    answer(roster, stream, peer_address.address, told_to_go).await;
+    let (_, must_close) = oneshot::channel();
+    answer(roster, stream, peer_address.address, must_close).await;
 }
 
 async fn hello(roster: &Roster, stream: &mut Link, arrived: &mut BytesMut) -> io::Result<Option<pb::Hello>> {
@@ -161,7 +169,7 @@ async fn hello(roster: &Roster, stream: &mut Link, arrived: &mut BytesMut) -> io
 
 /// Sends a last answer, then reads the rest of what the other end sends for a short time. If a socket is closed with unread data, the other
 /// end may lose the answer.
-async fn farewell(roster: &Roster, mut stream: Link, answer: pb::answer::Answer) {
+async fn answer_and_drain(roster: &Roster, mut stream: Link, answer: pb::answer::Answer) {
     let answer = pb::Answer { answer: Some(answer) };
     let wait = roster.me.election_timeout;
     let said = async {
@@ -172,7 +180,7 @@ async fn farewell(roster: &Roster, mut stream: Link, answer: pb::answer::Answer)
         io::Result::Ok(())
     };
     // It does not matter if the other end does not read the answer.
-    let _ = timeout(FAREWELL, said).await;
+    let _ = timeout(DRAIN_TIMEOUT, said).await;
 }
 
 /// Passes on a member's messages until the connection ends. Returns the reason if this end closes the connection.
@@ -180,18 +188,18 @@ async fn receive(
     roster: &Roster,
     hello: &pb::Hello,
     admitted: &Admitted,
-    words: mpsc::UnboundedReceiver<pb::answer::Answer>,
+    answers: mpsc::UnboundedReceiver<pb::answer::Answer>,
     stream: &mut Link,
     arrived: BytesMut,
 ) -> Option<pb::Refusal> {
     let (mut read, mut write) = tokio::io::split(stream);
     let broken = tokio::select! {
         biased;
-        said = say(roster, hello, admitted, words, &mut write) => match said {
+        said = send_answers(roster, hello, admitted, answers, &mut write) => match said {
             Ok(refusal) => return Some(refusal),
             Err(error) => Err(error),
         },
-        flow = hand_on(roster, admitted, &mut read, arrived) => flow,
+        flow = forward_to_loop(roster, admitted, &mut read, arrived) => flow,
     };
     match broken {
         Ok(()) => tracing::info!(member = %admitted.member, "a member closed its connection"),
@@ -208,11 +216,11 @@ async fn receive(
 }
 
 /// Answers the hello, and then sends all further answers. Returns when one of them is a refusal, which ends the connection.
-async fn say(
+async fn send_answers(
     roster: &Roster,
     hello: &pb::Hello,
     admitted: &Admitted,
-    mut words: mpsc::UnboundedReceiver<pb::answer::Answer>,
+    mut answers: mpsc::UnboundedReceiver<pb::answer::Answer>,
     stream: &mut (impl AsyncWrite + Unpin),
 ) -> io::Result<pb::Refusal> {
     let wait = roster.me.election_timeout;
@@ -225,12 +233,12 @@ async fn say(
             return Ok(refusal);
         }
         socket::write_frame(stream, &pb::Answer { answer: Some(answer) }, wait).await?;
-        next = words.recv().await;
+        next = answers.recv().await;
     }
     std::future::pending().await
 }
 
-async fn hand_on(
+async fn forward_to_loop(
     roster: &Roster,
     admitted: &Admitted,
     stream: &mut (impl AsyncRead + Unpin),

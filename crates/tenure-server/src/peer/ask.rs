@@ -1,5 +1,5 @@
-//! Questions to the members of a cluster before this process takes part in one: who are the members of the cluster that it should join? Are
-//! members still running that `--force-new-cluster` would remove?
+//! Queries other members outside of Raft. A joining member asks for the list of members, and checks that it is still on that list.
+//! `--force-new-cluster` checks whether the members that it would remove are still running.
 
 use std::io;
 use std::rc::Rc;
@@ -57,13 +57,13 @@ pub(crate) enum Found {
 }
 
 /// Checks all URLs at the same time. Blocks, but only for a few times `each`.
-pub(crate) fn look(urls: &[String], each: Duration) -> io::Result<Vec<Found>> {
+pub(crate) fn probe_all(urls: &[String], each: Duration) -> io::Result<Vec<Found>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let looking: Vec<_> = urls.iter().map(|url| runtime.spawn(look_at(url.clone(), each))).collect();
+    let probes: Vec<_> = urls.iter().map(|url| runtime.spawn(probe(url.clone(), each))).collect();
     let found = runtime.block_on(async {
         let mut found = Vec::new();
-        for look in looking {
-            found.push(look.await?);
+        for task in probes {
+            found.push(task.await?);
         }
         Ok(found)
     });
@@ -83,7 +83,7 @@ pub(super) async fn still_belongs(roster: Rc<Roster>) {
             return;
         }
         let (mut answers, mut listed) = (0, false);
-        for url in &me.sponsors {
+        for url in &me.seed_urls {
             let Ok(Ok(known)) = timeout(every, ask(me.tls.as_deref(), url, every)).await else { continue };
             if known.cluster == me.cluster {
                 answers += 1;
@@ -97,7 +97,7 @@ pub(super) async fn still_belongs(roster: Rc<Roster>) {
             }
         }
         // A minority may not know yet that this member was added, but a majority knows.
-        let is_missing = !listed && 2 * answers > me.sponsors.len();
+        let is_missing = !listed && 2 * answers > me.seed_urls.len();
         missing = if is_missing { missing + 1 } else { 0 };
         if missing >= MISSING_MAX {
             missing = 0;
@@ -110,7 +110,7 @@ pub(super) async fn still_belongs(roster: Rc<Roster>) {
     }
 }
 
-async fn look_at(url: String, each: Duration) -> Found {
+async fn probe(url: String, each: Duration) -> Found {
     // This includes the name lookup, and there may be several addresses.
     let stream = match timeout(3 * each, connect::connect(None, &url, each)).await {
         Ok(Ok(stream)) => stream,

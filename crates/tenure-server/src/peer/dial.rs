@@ -20,15 +20,15 @@ use super::lanes::{Lanes, WRITE_BYTES};
 use super::link::{Link, PeerAddress};
 use super::roster::{Roster, Target};
 use super::{accept, round_trip, socket};
-use crate::metrics::peer::label;
-use crate::outgoing::{Queued, Wire, queue};
-use crate::to_loop::ToLoop;
+use crate::driver::outgoing::{Queued, Wire, queue};
+use crate::driver::to_loop::ToLoop;
+use crate::telemetry::metrics::peer::label;
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Delay before another attempt if a connection was accepted but closed without an answer. This happens for a moment while a process exits,
 /// because it closes its sockets one by one.
-const AGAIN_AFTER: Duration = Duration::from_millis(5);
-const AGAIN_MAX: u32 = 4;
+const RETRY_DELAY: Duration = Duration::from_millis(5);
+const RETRIES_MAX: u32 = 4;
 
 /// How a connection ended.
 enum End {
@@ -89,9 +89,9 @@ async fn keep_connected(roster: Rc<Roster>, target: Rc<Target>) {
                 }
             }
             Err(DialError::Refused { refusal, .. }) if roster.is_final(to, &refusal) => return,
-            Err(error) if lost && error.is_cut_short() && again < AGAIN_MAX => {
+            Err(error) if lost && error.is_cut_short() && again < RETRIES_MAX => {
                 again += 1;
-                sleep(AGAIN_AFTER).await;
+                sleep(RETRY_DELAY).await;
                 continue;
             }
             Err(error) => {
@@ -103,7 +103,7 @@ async fn keep_connected(roster: Rc<Roster>, target: Rc<Target>) {
                 if said != text {
                     tracing::warn!(member = %to, "cannot connect to a member: {text}");
                     if error.is_of_other_cluster() {
-                        crate::etcd_lines::cluster_mismatch(roster.me.member, to);
+                        crate::compat::etcd_lines::cluster_mismatch(roster.me.member, to);
                     }
                     said = text;
                 }
@@ -241,7 +241,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, DuplexStream};
 
     use super::*;
-    use crate::outgoing::Outgoing;
+    use crate::driver::outgoing::Outgoing;
     use crate::peer::{frame, pass_on};
 
     /// A connection whose socket takes this much at once, its task, and its other end.

@@ -42,7 +42,7 @@ pub fn called(stream: &[u8], piece: usize) -> Called {
         incarnation: 1,
         life: 1,
         peer_urls: vec!["http://a:1".to_owned()],
-        sponsors: Vec::new(),
+        seed_urls: Vec::new(),
         heartbeat: Duration::from_millis(100),
         election_timeout: Duration::from_secs(1),
         snapshot_stall_max: Duration::from_secs(30),
@@ -56,7 +56,7 @@ pub fn called(stream: &[u8], piece: usize) -> Called {
     said.broken = !pieces(stream, piece, |arrived| {
         if said.hello.is_none() {
             let Some(body) = frame::take(arrived, HELLO_BYTES_MAX).ok()? else { return Some(()) };
-            said.hello = Some(me.judge(&pb::Hello::decode(body).ok()?));
+            said.hello = Some(me.validate(&pb::Hello::decode(body).ok()?));
         }
         let before = arrived.len();
         let (inputs, bytes) = accept::decode(MemberId(2), &mut long, arrived).ok()?;

@@ -28,7 +28,7 @@ pub(crate) struct Me {
     /// Where other members can reach it.
     pub(crate) peer_urls: Vec<String>,
     /// Peer URLs of members that know the cluster, for as long as this member does not.
-    pub(crate) sponsors: Vec<String>,
+    pub(crate) seed_urls: Vec<String>,
     pub(crate) heartbeat: Duration,
     pub(crate) election_timeout: Duration,
     /// Maximum time without progress on a connection for a snapshot. The transfer can be resumed within twice this time.
@@ -94,7 +94,7 @@ impl Me {
     }
 
     /// Whether the hello is meant for this member and comes from the same cluster. The error is for the log and for the caller.
-    pub(super) fn judge(&self, hello: &pb::Hello) -> Result<pb::Purpose, String> {
+    pub(super) fn validate(&self, hello: &pb::Hello) -> Result<pb::Purpose, String> {
         if hello.format != FORMAT {
             return Err(format!(
                 "it uses version {} of the peer protocol, but this member supports only version {FORMAT}",
@@ -173,7 +173,7 @@ mod tests {
             incarnation: 3,
             life: 1,
             peer_urls: vec!["http://a:1".to_owned()],
-            sponsors: Vec::new(),
+            seed_urls: Vec::new(),
             heartbeat: Duration::from_millis(100),
             election_timeout: Duration::from_secs(1),
             snapshot_stall_max: Duration::from_secs(30),
@@ -186,9 +186,9 @@ mod tests {
     #[test]
     fn hellos_are_accepted_or_refused_with_a_reason() {
         let good = me(2).hello(MemberId(1), 7, pb::Purpose::Messages);
-        assert_eq!(me(1).judge(&good), Ok(pb::Purpose::Messages));
+        assert_eq!(me(1).validate(&good), Ok(pb::Purpose::Messages));
         let asks = pb::Hello { format: FORMAT, purpose: pb::Purpose::Members.into(), ..pb::Hello::default() };
-        assert_eq!(me(1).judge(&asks), Ok(pb::Purpose::Members));
+        assert_eq!(me(1).validate(&asks), Ok(pb::Purpose::Members));
         for (hello, why) in [
             (pb::Hello { format: 2, ..good.clone() }, "uses version 2"),
             (pb::Hello { format: 2, ..good.clone() }, "supports only version 1"),
@@ -205,7 +205,7 @@ mod tests {
             (pb::Hello { purpose: 99, ..good.clone() }, "does not support"),
             (pb::Hello { purpose: 0, ..good }, "does not support"),
         ] {
-            let said = me(1).judge(&hello).unwrap_err();
+            let said = me(1).validate(&hello).unwrap_err();
             assert!(said.contains(why), "{said}");
         }
     }

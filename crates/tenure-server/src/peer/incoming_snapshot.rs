@@ -50,7 +50,7 @@ impl Written {
 }
 
 /// Starts a thread that writes pieces until an empty one.
-pub(super) fn write_down(receiving: Receiving) -> io::Result<Written> {
+pub(super) fn spawn_writer(receiving: Receiving) -> io::Result<Written> {
     let (pieces, waiting) = mpsc::channel(PIECES_MAX);
     let (say, thread) = oneshot::channel();
     // Detached: it ends with the last connection.

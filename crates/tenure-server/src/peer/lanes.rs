@@ -1,6 +1,6 @@
-//! The order in which messages go out on a connection. Log entries and forwarded writes can be long. All other messages, such as
-//! heartbeats, votes, acknowledgements and lease renewals, overtake them, even in the middle of a message. Otherwise a healthy leader would
-//! seem dead if the link is slower than the rate of writes.
+//! Prioritizes the messages on a connection to another member, with two queues, or *lanes*. Log entries and forwarded writes can be
+//! long, and use the slow lane. All other messages, such as heartbeats, votes, acknowledgements and lease renewals, overtake them, even
+//! in the middle of a message. Otherwise a healthy leader would seem dead if the link is slower than the rate of writes.
 //!
 //! This is safe, because Raft accepts messages in any order, and appends and forwarded writes stay in order.
 
@@ -10,7 +10,7 @@ use bytes::{Buf as _, Bytes};
 use tenure_replica::message::{MESSAGE_BYTES_MAX, Message, RaftKind};
 
 use super::frame;
-use crate::outgoing::{Queued, Room};
+use crate::driver::outgoing::{QueuePermit, Queued};
 
 /// Size of a write. An urgent message may have to wait for one, which takes 64 ms on a link of 16 Mbit/s.
 pub(super) const WRITE_BYTES: usize = 128 << 10;
@@ -22,14 +22,14 @@ pub(super) struct Lanes {
     fast: VecDeque<Queued>,
     slow: VecDeque<Queued>,
     /// The rest of a long message whose first pieces were sent.
-    begun: Option<(Bytes, Room)>,
+    begun: Option<(Bytes, QueuePermit)>,
 }
 
 /// The result of [`Lanes::fill`].
 #[derive(Default)]
 pub(super) struct Filled {
     /// The queue space of the messages that are complete with this write. It is released after the write.
-    pub(super) rooms: Vec<Room>,
+    pub(super) permits: Vec<QueuePermit>,
     /// The size of a message that was dropped because it is too large.
     pub(super) too_large: Option<usize>,
 }
@@ -57,21 +57,21 @@ impl Lanes {
         while out.len() < WRITE_BYTES {
             if let Some(queued) = self.fast.pop_front() {
                 frame::put(out, &queued.message.encode());
-                filled.rooms.push(queued.room);
+                filled.permits.push(queued.permit);
             } else if let Some((rest, _)) = &mut self.begun {
                 let is_last = rest.len() <= PIECE_BYTES;
                 frame::put_piece(out, &rest[..rest.len().min(PIECE_BYTES)], is_last);
                 rest.advance(rest.len().min(PIECE_BYTES));
-                if is_last && let Some((_, room)) = self.begun.take() {
-                    filled.rooms.push(room);
+                if is_last && let Some((_, permit)) = self.begun.take() {
+                    filled.permits.push(permit);
                 }
-            } else if let Some(Queued { message, room }) = self.slow.pop_front() {
+            } else if let Some(Queued { message, permit }) = self.slow.pop_front() {
                 let body = message.encode();
                 if body.len() <= PIECE_BYTES {
                     frame::put(out, &body);
-                    filled.rooms.push(room);
+                    filled.permits.push(permit);
                 } else if body.len() <= MESSAGE_BYTES_MAX {
-                    self.begun = Some((body, room));
+                    self.begun = Some((body, permit));
                 } else {
                     filled.too_large = Some(body.len());
                 }
@@ -90,7 +90,7 @@ mod tests {
     use tenure_replica::message::Raft;
 
     use super::*;
-    use crate::outgoing::{Outgoing, queue};
+    use crate::driver::outgoing::{Outgoing, queue};
 
     fn write(bytes: usize) -> Message {
         Message::Forward { entries: vec![Bytes::from(vec![7; bytes])] }
@@ -127,7 +127,10 @@ mod tests {
             let mut out = Vec::new();
             let filled = lanes.fill(&mut out);
             assert!(out.len() <= WRITE_BYTES + PIECE_BYTES + 100);
-            assert!(writes > 0 || filled.rooms.is_empty(), "its room is free only when all of it is written");
+            assert!(
+                writes > 0 || filled.permits.is_empty(),
+                "its room is free only when all of it is written"
+            );
             arrived.extend_from_slice(&out);
             while let Some(body) = pieces.take(&mut arrived, MESSAGE_BYTES_MAX).unwrap() {
                 taken.push(Message::decode(body).unwrap());
@@ -147,7 +150,7 @@ mod tests {
         let mut out = Vec::new();
         let filled = lanes.fill(&mut out);
         assert!(filled.too_large.is_some_and(|bytes| bytes > MESSAGE_BYTES_MAX));
-        assert!(out.is_empty() && filled.rooms.is_empty() && lanes.is_empty());
+        assert!(out.is_empty() && filled.permits.is_empty() && lanes.is_empty());
         push(&mut lanes, write(10));
         drop(lanes.fill(&mut out));
         assert!(!out.is_empty());

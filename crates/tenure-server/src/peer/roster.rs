@@ -1,5 +1,7 @@
-//! The state of the connections: the members, the targets to dial, and the newest connection from each member. It belongs to the thread of
-//! the connections.
+//! The table of connections to other members: who the members are, which of them to dial, and the newest connection from each. Only the
+//! thread `peers` uses it.
+//!
+//! A *guest* is a caller from this cluster that is not yet in this member's list of members, for example because it has just joined.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,9 +23,9 @@ use super::hello::{self, Me, Timing, member_to_pb};
 use super::incoming_snapshot::IncomingSnapshot;
 use super::link::Link;
 use super::socket;
-use crate::log_limiter::LogLimiter;
-use crate::metrics::Metrics;
-use crate::to_loop::{ToLoop, post};
+use crate::driver::to_loop::{ToLoop, post};
+use crate::telemetry::log_limiter::LogLimiter;
+use crate::telemetry::metrics::Metrics;
 
 /// Maximum size of one member's messages in the loop's queue. Beyond it, this end stops reading from that member.
 pub(super) const INBOX_BYTES_MAX: usize = 16 << 20;
@@ -125,7 +127,7 @@ impl Caller {
     /// Refuses a process from a later start of the same member while this one is connected. This one may have crashed, with a connection
     /// that has not timed out yet. Then the other one gets in after the timeout. Otherwise the other one runs on a copy of the directory
     /// and must stop, while this one continues.
-    fn refuse_rival(&mut self, hello: &pb::Hello, seems_alive_max: Duration) -> pb::Refusal {
+    fn refuse_duplicate(&mut self, hello: &pb::Hello, seems_alive_max: Duration) -> pb::Refusal {
         let now = Instant::now();
         let waits = self.rival.filter(|(life, _)| *life == hello.life && self.is_read.get());
         let (_, since) = *self.rival.insert(waits.unwrap_or((hello.life, now)));
@@ -220,7 +222,7 @@ impl Roster {
                 continue;
             }
             tracing::info!(member = %gone, "a member was removed from the cluster");
-            self.turn_away(gone);
+            self.reject_removed(gone);
         }
         // Guests that were dialed only to learn the members.
         let is_idle = |id: &MemberId| !self.callers.borrow().get(id).is_some_and(Caller::is_connected);
@@ -229,7 +231,7 @@ impl Roster {
             let guests = targets.iter().filter(|(_, dialed)| dialed.is_guest).map(|(id, _)| *id);
             guests.filter(|id| !now.contains(id) && is_idle(id)).collect()
         };
-        idle.into_iter().for_each(|guest| self.let_go(guest));
+        idle.into_iter().for_each(|guest| self.stop_dialing(guest));
         for member in members.iter().filter(|member| member.id != self.me.member) {
             self.metrics.peers.know(self.me.member, member.id);
             self.dial(member.id, &member.peer_urls, false);
@@ -238,10 +240,10 @@ impl Roster {
     }
 
     /// Tells a removed member to stop, now and whenever it connects again.
-    pub(super) fn turn_away(&self, removed: MemberId) {
+    pub(super) fn reject_removed(&self, removed: MemberId) {
         self.removed.borrow_mut().insert(removed);
         self.metrics.peers.forget(self.me.member, removed);
-        self.let_go(removed);
+        self.stop_dialing(removed);
         let caller = self.callers.borrow_mut().remove(&removed);
         if let Some(mut caller) = caller {
             caller.end(self.refusal_of_removed(removed));
@@ -288,7 +290,7 @@ impl Roster {
         }
     }
 
-    fn let_go(&self, member: MemberId) {
+    fn stop_dialing(&self, member: MemberId) {
         let dialed = self.targets.borrow_mut().remove(&member);
         if let Some(dialed) = dialed {
             if let Some(task) = dialed.task {
@@ -346,7 +348,7 @@ impl Roster {
                 }
                 Some(caller) if caller.is_connected() => {
                     let seems_alive_max = socket::seems_alive_max(self.me.election_timeout);
-                    return Err(caller.refuse_rival(hello, seems_alive_max));
+                    return Err(caller.refuse_duplicate(hello, seems_alive_max));
                 }
                 Some(caller) => Arc::clone(&caller.inbox),
                 None => Arc::new(Semaphore::new(INBOX_BYTES_MAX)),
@@ -438,7 +440,7 @@ impl Roster {
             // Nothing is kept about unknown members.
             self.callers.borrow_mut().remove(&admitted.member);
             self.metrics.peers.forget(self.me.member, admitted.member);
-            self.let_go(admitted.member);
+            self.stop_dialing(admitted.member);
         }
     }
 
@@ -460,15 +462,15 @@ impl Roster {
     /// Logs that a caller was refused, unless this was logged recently.
     pub(super) fn log_refused(&self, caller: std::net::SocketAddr, why: &str) {
         let text = format!("{}: {why}", caller.ip());
-        if let Some(left_out) = self.refusal_log.worth_a_line(&text) {
+        if let Some(left_out) = self.refusal_log.should_log(&text) {
             tracing::warn!(left_out, "refused a connection to the peer URL, from {text}");
         }
     }
 
     /// Adds etcd's line for a caller that expects another member here, unless it was logged recently.
     pub(super) fn log_mismatch(&self, expected: MemberId) {
-        if self.refusal_log.worth_a_line("ID mismatch").is_some() {
-            crate::etcd_lines::member_mismatch(self.me.member, expected);
+        if self.refusal_log.should_log("ID mismatch").is_some() {
+            crate::compat::etcd_lines::member_mismatch(self.me.member, expected);
         }
     }
 

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::connect::{connect, say_hello};
 use super::roster::Roster;
-use crate::metrics::peer::label;
+use crate::telemetry::metrics::peer::label;
 
 /// Each measurement costs a connection, perhaps with a TLS handshake. etcd's alert looks at the last five minutes.
 pub(crate) const ROUND_TRIP_EVERY: Duration = Duration::from_secs(10);

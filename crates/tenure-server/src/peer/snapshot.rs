@@ -27,7 +27,7 @@ use super::incoming_snapshot::PIECES_MAX;
 use super::link::Link;
 use super::roster::Roster;
 use super::{frame, socket};
-use crate::to_loop::ToLoop;
+use crate::driver::to_loop::ToLoop;
 
 mod receive;
 
@@ -44,7 +44,7 @@ const KEPT_BYTES_MAX: usize = 16 << 20;
 const UNSENT_BYTES_MAX: u32 = 256 << 10;
 /// Maximum wait for the confirmation. The other end first makes the snapshot durable. There is little left to write by then, but disks can
 /// be slow for a while.
-const LAST_WORD_MAX: Duration = Duration::from_secs(120);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Leaves bandwidth for other messages.
 const BYTES_PER_SECOND_MAX: f64 = (64 << 20) as f64;
 /// Pause after a failure. Raft requests the snapshot again at once, but the cause seldom disappears that soon. If a transfer fails late,
@@ -52,7 +52,7 @@ const BYTES_PER_SECOND_MAX: f64 = (64 << 20) as f64;
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// How often the reading thread checks whether a piece was taken.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Starts to read the data of a snapshot.
 pub(crate) type Source = Box<dyn FnOnce(mpsc::Sender<Part>) + Send>;
@@ -142,7 +142,7 @@ impl Pieces {
             if self.wanted.is_back() {
                 return Err(io::Error::other(StoreError::Replaced));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -190,8 +190,8 @@ async fn send(roster: &Roster, to: MemberId, source: Source) -> Result<u64, Stri
     source(parts);
     let mut sending = Sending::new(waiting);
     // Gives up if there is no progress for this long, even on new connections.
-    let patience = 2 * roster.me.snapshot_stall_max;
-    let (mut farthest, mut until) = (0, Instant::now() + patience);
+    let progress_timeout = 2 * roster.me.snapshot_stall_max;
+    let (mut farthest, mut until) = (0, Instant::now() + progress_timeout);
     loop {
         let (stream, arrived, answer) = opened;
         sending.go_to(answer.have_bytes)?;
@@ -201,7 +201,7 @@ async fn send(roster: &Roster, to: MemberId, source: Source) -> Result<u64, Stri
             Err(Broken::Link(why)) => why,
         };
         if sending.at() > farthest {
-            (farthest, until) = (sending.at(), Instant::now() + patience);
+            (farthest, until) = (sending.at(), Instant::now() + progress_timeout);
         } else if Instant::now() >= until {
             return Err(why);
         }
@@ -301,7 +301,7 @@ async fn send_on(
         }
     };
     let silent = |_| Broken::Snapshot("the member did not confirm it".to_owned());
-    timeout(LAST_WORD_MAX, answered).await.map_err(silent)?
+    timeout(CONFIRMATION_TIMEOUT, answered).await.map_err(silent)?
 }
 
 async fn answer(mut stream: impl tokio::io::AsyncRead + Unpin, mut arrived: BytesMut) -> Result<(), Broken> {

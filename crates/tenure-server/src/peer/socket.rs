@@ -24,7 +24,7 @@ pub(super) fn prepare(stream: &TcpStream, dead_after: Duration) -> io::Result<()
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
-    os::give_up_after(&socket, dead_after)
+    os::set_ack_timeout(&socket, dead_after)
 }
 
 /// Limits the unsent data in the kernel's buffer, so that writes are as slow as the link.

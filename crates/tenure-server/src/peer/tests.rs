@@ -13,7 +13,7 @@ use tenure_replica::{Input, formats};
 
 use super::ask::{Known, ask_members};
 use super::*;
-use crate::outgoing::tests::append;
+use crate::driver::outgoing::tests::append;
 
 mod called_back;
 mod copies;
@@ -22,7 +22,7 @@ mod replicas;
 mod snapshots;
 
 /// Maximum wait for an expected event. Much longer than it takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const CLUSTER: u64 = 0xc1;
 
 fn me(id: u64, url: &str) -> Me {
@@ -32,7 +32,7 @@ fn me(id: u64, url: &str) -> Me {
         incarnation: 1,
         life: 1,
         peer_urls: vec![url.to_owned()],
-        sponsors: Vec::new(),
+        seed_urls: Vec::new(),
         heartbeat: Duration::from_millis(100),
         election_timeout: Duration::from_secs(1),
         snapshot_stall_max: Duration::from_secs(30),
@@ -137,10 +137,10 @@ impl Node {
         Node { peers, inbox, heard: std::collections::VecDeque::new(), url }
     }
 
-    /// `None` after [`PATIENCE`].
+    /// `None` after [`TEST_TIMEOUT`].
     fn hear(&mut self) -> Option<Heard> {
         while self.heard.is_empty() {
-            match self.inbox.recv_timeout(PATIENCE).ok()? {
+            match self.inbox.recv_timeout(TEST_TIMEOUT).ok()? {
                 ToLoop::PeerConnected { member, outgoing, .. } => {
                     self.peers.connected(member, outgoing);
                     self.heard.push_back(Heard::Connected(member.0));
@@ -170,7 +170,7 @@ impl Node {
     }
 
     fn metric(&self, name: &str) -> f64 {
-        let text = self.peers.metrics.render(None);
+        let text = self.peers.metrics.render(None, &[]);
         let samples = text.lines().filter(|line| line.starts_with(&format!("{name}{{")));
         samples.filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok()).sum()
     }
@@ -208,7 +208,7 @@ impl Raw {
     }
 
     fn new(stream: TcpStream) -> Raw {
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         Raw { stream, arrived: BytesMut::new() }
     }
 
@@ -381,7 +381,7 @@ fn a_member_that_takes_nothing_is_lost_and_not_refused() {
 #[test]
 fn a_member_that_does_not_read_costs_bounded_memory_and_nobody_elses_time() {
     // The timeout is so long that the connection to the member that does not read is not lost.
-    let patient = |me: &mut Me| me.election_timeout = 2 * PATIENCE;
+    let patient = |me: &mut Me| me.election_timeout = 2 * TEST_TIMEOUT;
     let (mut a, mut c) = (Node::start_with(1, patient), Node::start_with(3, patient));
     let (deaf, url) = listener();
     let members = vec![member(1, &a.url), member(2, &url), member(3, &c.url)];
@@ -533,7 +533,7 @@ fn a_member_that_was_removed_is_told_to_stop() {
     // So does a member that was removed before this process started.
     let (mut old, answer) = Raw::call(&a, &hello(5, 1, 1));
     assert!(is_hello(&answer));
-    a.peers.turn_away(MemberId(5));
+    a.peers.reject_removed(MemberId(5));
     assert!(old.refusal().unless_led);
     // A member without state reports no members. This does not remove the others.
     let (a, mut b) = pair();
@@ -550,8 +550,8 @@ const JOIN_TIMEOUT: Duration = Duration::from_millis(150);
 fn a_member_that_was_removed_before_anybody_called_it_stops() {
     let a = Node::start(1);
     let (listener, url) = listener();
-    let sponsors = vec![a.url.clone()];
-    let mut joins = Node::start_on(listener, Me { sponsors, election_timeout: JOIN_TIMEOUT, ..me(2, &url) });
+    let seed_urls = vec![a.url.clone()];
+    let mut joins = Node::start_on(listener, Me { seed_urls, election_timeout: JOIN_TIMEOUT, ..me(2, &url) });
     // Members that do not know the cluster cannot stop it, nor can others while they list it.
     a.peers.members(Vec::new());
     thread::sleep(15 * JOIN_TIMEOUT);
@@ -575,8 +575,8 @@ fn a_member_that_joins_is_not_stopped_by_one_of_three_that_is_behind() {
     a.peers.members(vec![member(1, &a.url)]);
     let (listener, url) = listener();
     let (_silent, silent) = self::listener();
-    let sponsors = vec![a.url.clone(), silent.clone(), silent];
-    let mut joins = Node::start_on(listener, Me { sponsors, election_timeout: JOIN_TIMEOUT, ..me(2, &url) });
+    let seed_urls = vec![a.url.clone(), silent.clone(), silent];
+    let mut joins = Node::start_on(listener, Me { seed_urls, election_timeout: JOIN_TIMEOUT, ..me(2, &url) });
     // Twice as long as it would take if they were a majority.
     thread::sleep(75 * JOIN_TIMEOUT);
     a.peers.members(vec![member(1, &a.url), member(2, &url)]);
@@ -612,7 +612,7 @@ fn a_caller_that_is_not_known_yet_is_heard_and_answered() {
     a.expect(Heard::Connected(4));
     drop(raw);
     a.expect(Heard::Lost { member: 4, refused: false });
-    assert!(!a.peers.metrics.render(None).contains("Remote=\"4\""));
+    assert!(!a.peers.metrics.render(None, &[]).contains("Remote=\"4\""));
 }
 
 #[test]
@@ -638,14 +638,14 @@ fn a_joining_member_gets_the_list_of_members() {
     let a = Node::start(1);
     let (nobody, gone) = listener();
     drop(nobody);
-    let error = ask_members(None, &[gone.clone(), a.url.clone()], PATIENCE).unwrap_err().to_string();
+    let error = ask_members(None, &[gone.clone(), a.url.clone()], TEST_TIMEOUT).unwrap_err().to_string();
     assert!(error.contains(&gone) && error.contains("does not know its cluster yet"), "{error}");
     let members = vec![member(1, &a.url), member(2, "http://b:1"), member(3, "http://c:1")];
     a.peers.members(members.clone());
     // The list of members may arrive after the question.
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     let known = loop {
-        match ask_members(None, &[gone.clone(), a.url.clone()], PATIENCE) {
+        match ask_members(None, &[gone.clone(), a.url.clone()], TEST_TIMEOUT) {
             Ok(known) => break known,
             Err(error) => assert!(Instant::now() < until, "{error}"),
         }
@@ -661,7 +661,7 @@ fn round_trips_are_measured_without_disturbing_messages() {
     a.expect(Heard::Connected(2));
     let began = Instant::now();
     while a.metric("etcd_network_peer_round_trip_time_seconds_count") < 3.0 {
-        assert!(began.elapsed() < PATIENCE, "nothing is measured");
+        assert!(began.elapsed() < TEST_TIMEOUT, "nothing is measured");
         thread::yield_now();
     }
     assert!(a.metric("etcd_network_peer_round_trip_time_seconds_sum") > 0.0);

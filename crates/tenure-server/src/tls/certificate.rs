@@ -1,4 +1,4 @@
-//! The certificates that this server shows: from files, or generated.
+//! Loads the server's own certificate and key from files, or generates self-signed ones for `--auto-tls`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tenure_text::pem::{certificates, private_key};
 use tenure_x509::{Certificate, IdentityError, Role};
 use time::{Duration, OffsetDateTime};
 
-use crate::pem;
+use super::pem;
 
 /// Reads a certificate and its key from the files that these flags set.
 pub(super) fn read(flags: (&str, &str), files: &(PathBuf, PathBuf)) -> anyhow::Result<Arc<CertifiedKey>> {

@@ -1,4 +1,4 @@
-//! What the errors of rustls mean for people.
+//! Turns the errors of rustls into messages that operators can act on.
 
 use std::io;
 

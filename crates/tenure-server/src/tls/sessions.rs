@@ -1,6 +1,6 @@
-//! The sessions that clients can resume.
+//! Stores the TLS sessions that clients can resume.
 //!
-//! rustls does not verify a certificate again when it resumes a session. A verdict changes only with the files or when a certificate
+//! rustls does not verify a certificate again when it resumes a session. The result changes only with the files or when a certificate
 //! expires. In both cases, the server forgets all sessions, and clients fall back to a full handshake.
 
 use std::sync::Arc;

@@ -165,7 +165,7 @@ fn member_with(name: &str) -> TlsConfig {
 /// Makes a member resume sessions, as other programs do.
 fn resuming(config: &TlsConfig) -> Arc<Tls> {
     let tls = start(config);
-    Arc::make_mut(tls.current().ends.client.as_mut().expect("a member")).resumption = Default::default();
+    Arc::make_mut(tls.current().configs.client.as_mut().expect("a member")).resumption = Default::default();
     tls
 }
 
@@ -230,10 +230,10 @@ async fn sessions_end_when_their_certificate_expires() {
     for (name, max_version) in [("expired", TlsVersion::V1_3), ("of-expired-ca", TlsVersion::V1_2)] {
         let server = start(&TlsConfig { max_version, ..member_with("plain") });
         let client = resuming(&member_with(name));
-        let mut past = Arc::unwrap_or_clone(server.current().ends.server());
+        let mut past = Arc::unwrap_or_clone(server.current().configs.server());
         past.time_provider = Arc::new(Past);
         let acceptor = TlsAcceptor::from(Arc::new(past));
-        let connector = TlsConnector::from(client.current().ends.client.clone().expect("a member"));
+        let connector = TlsConnector::from(client.current().configs.client.clone().expect("a member"));
         let host = ServerName::try_from("localhost").expect("a name");
         let (near, far) = tokio::io::duplex(1 << 16);
         let (mut near, mut far) =

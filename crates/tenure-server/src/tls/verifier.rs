@@ -9,7 +9,7 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use tenure_x509::Trust;
 
 use super::sessions::Sessions;
-use crate::log_limiter::LogLimiter;
+use crate::telemetry::log_limiter::LogLimiter;
 
 /// Logs which certificate was refused and why, because the client only gets an alert.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ impl ClientCertVerifier for ClientCertificates {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let valid_until = self.trust.verify(certificate, intermediates, None, now).map_err(|refusal| {
-            if let Some(left_out) = self.log.worth_a_line("certificate") {
+            if let Some(left_out) = self.log.should_log("certificate") {
                 let (subject, why) = (refusal.subject(), refusal.cause_and_remedy());
                 tracing::warn!(subject, left_out, "refused a certificate: it {why}");
             }

@@ -19,7 +19,7 @@ use tokio::net::TcpSocket;
 use tonic::{Code, Status};
 
 use crate::logged;
-use crate::served::{PATIENCE, connect, put_of, within};
+use crate::served::{TEST_TIMEOUT, connect, put_of, within};
 
 /// A port that stays free until a server starts, and while it is down. A socket stays bound to it, so the system gives it to nobody else.
 /// That socket does not listen, so a server can.
@@ -66,7 +66,7 @@ fn start(config: Config) -> Server {
 /// The members as `server` lists them, once `wanted` accepts them.
 async fn members_when(server: &Server, wanted: impl Fn(&[pb::Member]) -> bool) -> Vec<pb::Member> {
     let mut cluster = ClusterClient::new(connect(server).await);
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + TEST_TIMEOUT;
     loop {
         let list = cluster.member_list(pb::MemberListRequest { linearizable: true }).await;
         let last = match list {
@@ -81,7 +81,7 @@ async fn members_when(server: &Server, wanted: impl Fn(&[pb::Member]) -> bool) -
 
 async fn put_when_possible(server: &Server, key: &str) {
     let mut kv = KvClient::new(connect(server).await);
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + TEST_TIMEOUT;
     loop {
         let put = pb::PutRequest { key: key.to_owned().into(), value: "v".into(), ..Default::default() };
         match kv.put(put).await {
@@ -226,7 +226,7 @@ async fn tenure_v1_works_on_each_member_once_all_support_it() {
     }
     servers.remove(1).stop();
     servers.push(start(upgraded));
-    let give_up = Instant::now() + PATIENCE;
+    let give_up = Instant::now() + TEST_TIMEOUT;
     for (server, id) in servers.iter().zip(1..) {
         while let Err(status) = grant(server, id).await {
             assert!(Instant::now() < give_up, "{status}");

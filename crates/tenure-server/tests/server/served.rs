@@ -16,10 +16,10 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// The deadline of every wait. Only a test that fails waits so long.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("the wait ends before its deadline")
+    tokio::time::timeout(TEST_TIMEOUT, future).await.expect("the wait ends before its deadline")
 }
 
 /// The fields are dropped in this order, so that the server has stopped before its directory is deleted.
@@ -151,7 +151,12 @@ impl Served {
 
 pub(super) async fn connect(server: &Server) -> Channel {
     let url = server.client_urls()[0].to_string();
-    Channel::from_shared(url).expect("a URL").timeout(PATIENCE).connect().await.expect("the server listens")
+    Channel::from_shared(url)
+        .expect("a URL")
+        .timeout(TEST_TIMEOUT)
+        .connect()
+        .await
+        .expect("the server listens")
 }
 
 #[track_caller]

@@ -11,10 +11,10 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
 use crate::gateway::until;
-use crate::served::{PATIENCE, Served, check, op_delete, op_put, op_range, put, then, within};
+use crate::served::{Served, TEST_TIMEOUT, check, op_delete, op_put, op_range, put, then, within};
 
 /// If all of these waits ran to their timeouts, a test would miss its deadline.
-pub(super) const WAIT_COUNT: u64 = PATIENCE.as_secs() + 1;
+pub(super) const WAIT_COUNT: u64 = TEST_TIMEOUT.as_secs() + 1;
 
 pub(super) struct Run {
     requests: mpsc::UnboundedSender<RunRequest>,

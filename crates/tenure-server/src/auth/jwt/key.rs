@@ -16,7 +16,7 @@ use x509_parser::public_key::{PublicKey, RSAPublicKey};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::config::JwtConfig;
-use crate::pem;
+use crate::tls::pem;
 
 /// For messages.
 const PUBLIC: &str = "auth-token pub-key";

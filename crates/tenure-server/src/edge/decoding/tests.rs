@@ -5,7 +5,7 @@ use futures_util::{StreamExt, stream};
 use http_body_util::StreamBody;
 
 use super::*;
-use crate::metrics::grpc::{Kind, METHODS};
+use crate::telemetry::metrics::grpc::{Kind, METHODS};
 
 const MAX: usize = 256 << 10;
 

@@ -17,7 +17,7 @@ use crate::auth::PASSWORD_LEN_MAX;
 use crate::calls::caller::Caller;
 use crate::edge::Context;
 use crate::edge::errors::{self, Invalid};
-use crate::log_limiter::LogLimiter;
+use crate::telemetry::log_limiter::LogLimiter;
 
 pub(crate) struct Auth {
     ctx: Context,
@@ -85,7 +85,7 @@ impl Auth {
             let token = signed.map_err(errors::failure)?.ok_or(Invalid::NoPrivateKey)?;
             return Ok(pb::AuthenticateResponse { header: Some(self.ctx.header(header)), token });
         }
-        let (text, token, ttl) = auth.tokens.draw();
+        let (text, token, ttl) = auth.tokens.generate();
         let header = self.change(caller, AuthChange::Login { user: name, password, token, ttl }).await?;
         Ok(pb::AuthenticateResponse { header, token: text })
     }
@@ -102,7 +102,7 @@ impl FailedLogin {
     fn log(self, log: &LogLimiter, what: &str) {
         let FailedLogin { user, client } = self;
         let refusal = format!("{what} {user:?} {:?}", client.map(|client| client.ip()));
-        let Some(left_out) = log.worth_a_line(&refusal) else { return };
+        let Some(left_out) = log.should_log(&refusal) else { return };
         let why = match &user {
             Some(_) => "the password is wrong",
             None => "the user does not exist or has no password",

@@ -10,8 +10,8 @@ use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease};
 use tenure_state::ids::{LeaseId, Nanos};
 use tokio::time::sleep;
 
-use crate::edge::draw_lease_id;
-use crate::handle::Handle;
+use crate::driver::handle::Handle;
+use crate::edge::random_lease_id;
 
 /// As on etcd.
 const TTL: Nanos = Nanos::from_secs(60);
@@ -23,7 +23,7 @@ const RENEW_EVERY: Duration = Duration::from_secs(5);
 const HOLDER: &str = "(Lock or Campaign call)";
 
 pub(super) async fn grant(handle: &Handle) -> Result<LeaseId, Failure> {
-    let id = draw_lease_id();
+    let id = random_lease_id();
     let plain = LeaseTerms::new(id, TTL);
     let terms = plain.clone().with(LeaseDetails { holder: HOLDER.to_owned(), ..LeaseDetails::default() });
     let plain = plain.validate().expect("it has an ID and no details");

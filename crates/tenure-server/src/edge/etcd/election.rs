@@ -20,11 +20,11 @@ use tonic::{Request, Response, Status};
 use super::outline::Outline;
 use super::pieces::{IN_FLIGHT_BYTES, Pieces};
 use super::queue::{self, Claim};
-use crate::audit::Access;
 use crate::calls::caller::Caller;
+use crate::driver::handle::WatchStream;
 use crate::edge::admission::Release;
 use crate::edge::{Context, encoded_body, errors};
-use crate::handle::WatchStream;
+use crate::telemetry::audit::Access;
 
 pub(crate) struct Election {
     ctx: Context,

@@ -22,15 +22,15 @@ use self::gathered::{Gathered, Gathering, Weight};
 use self::range_stream::RangeStream;
 use super::from_proto::{self, TxnPath};
 
-use crate::audit::Access;
 use crate::calls::ReadOnly;
 use crate::calls::caller::Caller;
 use crate::calls::response_memory::FREE_BYTES;
+use crate::driver::handle::{Handle, Pages};
 use crate::edge::admission::Release;
 use crate::edge::errors::{self, Invalid};
 use crate::edge::large::Weighed;
 use crate::edge::{Context, encoded_body};
-use crate::handle::{Handle, Pages};
+use crate::telemetry::audit::Access;
 
 /// What etcd's log adds to a request. It counts towards the maximum size of a request.
 const ENVELOPE_BYTES: usize = 20;

@@ -18,11 +18,11 @@ use tonic::{Request, Response, Status, Streaming};
 use self::keep_alive::KeepAlive;
 use super::{from_proto, to_proto};
 use crate::calls::caller::Caller;
+use crate::driver::handle::Handle;
 use crate::edge::admission::Release;
 use crate::edge::errors::Invalid;
 use crate::edge::large::Weighed;
-use crate::edge::{Context, draw_lease_id, encoded_body, errors};
-use crate::handle::Handle;
+use crate::edge::{Context, encoded_body, errors, random_lease_id};
 
 /// Approximate memory for a key of a lease in a response.
 const KEY_BYTES: usize = 64;
@@ -46,7 +46,7 @@ impl Lease {
         ttl: Nanos,
     ) -> Result<pb::LeaseGrantResponse, Status> {
         loop {
-            let id = if asked.is_none() { draw_lease_id() } else { asked };
+            let id = if asked.is_none() { random_lease_id() } else { asked };
             let terms = LeaseTerms::new(id, ttl).validate().map_err(Invalid::from)?;
             match writer.grant(terms).await {
                 Ok((header, (id, ttl))) => {

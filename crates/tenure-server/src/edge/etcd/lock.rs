@@ -9,11 +9,11 @@ use tonic::{Request, Response, Status};
 
 use super::call_lease;
 use super::queue::{Claim, failed, uncoded};
-use crate::audit::Access;
 use crate::calls::caller::Caller;
 use crate::edge::Context;
 use crate::edge::admission::Release;
 use crate::edge::errors::Invalid;
+use crate::telemetry::audit::Access;
 
 pub(crate) struct Lock {
     ctx: Context,

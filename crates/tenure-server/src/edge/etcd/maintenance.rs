@@ -19,8 +19,9 @@ use self::downgrade::Downgrade;
 use self::snapshot::Snapshot;
 use super::{from_proto, to_proto};
 use crate::calls::caller::Caller;
-use crate::edge::{Context, errors, rust_client};
-use crate::identity::{ETCD_CLUSTER_MINOR, ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use crate::compat::rust_client;
+use crate::config::identity::{ETCD_CLUSTER_MINOR, ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use crate::edge::{Context, errors};
 
 pub(crate) struct Maintenance {
     ctx: Context,
@@ -75,7 +76,7 @@ impl Maintenance {
 fn errors(status: &MemberStatus) -> Vec<String> {
     let no_leader = (status.leader == 0).then(|| errors::no_leader().message().to_owned());
     let alarms =
-        status.troubles().map(|(member, alarm)| format!("memberID:{} alarm:{}", member.0, alarm.name()));
+        status.health_alarms().map(|(member, alarm)| format!("memberID:{} alarm:{}", member.0, alarm.name()));
     no_leader.into_iter().chain(alarms).collect()
 }
 

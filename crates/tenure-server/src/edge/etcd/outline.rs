@@ -1,5 +1,5 @@
-//! Describes a message with records without encoding it: its exact length, and its parts in order. [`super::pieces`] encodes the parts as
-//! the client reads them. The result equals that of [`super::to_proto`].
+//! An *outline* describes a protobuf response with keys and values without encoding it: its exact length, and its parts in order.
+//! [`super::pieces`] encodes the parts as the client reads them. The bytes equal the encoded result of [`super::to_proto`].
 
 use std::iter;
 use std::ops::Range;

@@ -1,5 +1,5 @@
-//! Encodes an [`Outline`] piece by piece, as fast as the client reads. So a message of any size needs little memory, and a client that
-//! stops reading holds no values.
+//! Encodes a large response piece by piece from its [`Outline`], the list of its parts, as fast as the client reads. So a message of
+//! any size needs little memory, and a client that stops reading keeps no values in memory.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};

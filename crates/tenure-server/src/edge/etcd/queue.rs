@@ -26,11 +26,11 @@ use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::call_lease;
-use crate::audit::Access;
 use crate::calls::caller::Caller;
+use crate::driver::handle::{self, Handle};
 use crate::edge::errors::Invalid;
 use crate::edge::{Context, errors};
-use crate::handle::{self, Handle};
+use crate::telemetry::audit::Access;
 
 /// Pause before a request is repeated that failed because there was no leader.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -9,7 +9,7 @@ use tenure_state::key::KeyRange;
 use tenure_state::members::Member;
 use tenure_state::record::{Event, Record};
 
-use crate::identity::Identity;
+use crate::config::identity::Identity;
 
 /// The header of a response: the member that responds, and the revision and term of the response.
 pub(crate) fn header(identity: &Identity, header: Header) -> pb::ResponseHeader {

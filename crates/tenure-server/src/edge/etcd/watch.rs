@@ -1,8 +1,8 @@
 //! etcd's Watch service: many watches share one bidirectional stream.
 //!
 //! The task that sends the responses also reads the requests, and reads them only as fast as the client reads responses. So a client that
-//! only sends requests cannot make responses pile up. The hub limits the events that are queued for each watch, and this stream reports to
-//! it what was sent.
+//! only sends requests cannot make responses pile up. The *hub*, the part of the replica that distributes events, limits the events
+//! that are queued for each watch. This stream reports to it what was sent.
 //!
 //! The service is handwritten and not generated, because its messages are [`Response`]s. Their events are encoded once and shared by all
 //! streams.
@@ -41,10 +41,10 @@ use self::body::WatchBody;
 use self::counted::Counted;
 use self::response::{Events, Response};
 use crate::calls::caller::Caller;
-use crate::edge::gate::Wording;
+use crate::driver::handle::WatchStream;
+use crate::edge::gate::ErrorRewriter;
 use crate::edge::large::{self, Weighed};
 use crate::edge::{Context, MESSAGE_OVERHEAD_BYTES, errors};
-use crate::handle::WatchStream;
 
 /// Credit returns to the hub when there is nothing to send, or after this many bytes: a quarter of the credit of a watch.
 const CREDIT_STEP_BYTES: usize = 256 * 1024;
@@ -162,12 +162,12 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             }
             Poll::Ready(Some(Err(status))) => {
                 self.ctx.stream_failures.received("watch", &status);
-                let wording = Wording {
+                let error_rewriter = ErrorRewriter {
                     is_txn: false,
                     is_starting: false,
                     request_bytes_max: self.ctx.limits.max_request_bytes,
                 };
-                Poll::Ready(Err(wording.of(&status).unwrap_or(status)))
+                Poll::Ready(Err(error_rewriter.of(&status).unwrap_or(status)))
             }
             Poll::Ready(None) => {
                 self.requests = None;

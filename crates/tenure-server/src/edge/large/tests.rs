@@ -15,7 +15,7 @@ use tonic::Request;
 
 use super::*;
 use crate::edge::etcd::{kv::Kv, lease::Lease};
-use crate::edge::fake::{Fake, PATIENCE, header};
+use crate::edge::fake::{Fake, TEST_TIMEOUT, header};
 
 /// A number of records that makes every response large.
 const COUNT: i64 = 20_000;
@@ -47,7 +47,7 @@ async fn the_helper_thread_works_on_what_is_large_and_frees_it() {
         assert_eq!(worked.expect("the runtime goes on") == here, is_here);
         let (freed, by) = mpsc::channel();
         drop(Weighed::new(Freed(freed), bytes));
-        assert_eq!(by.recv_timeout(PATIENCE).expect("it is freed") == here, is_here);
+        assert_eq!(by.recv_timeout(TEST_TIMEOUT).expect("it is freed") == here, is_here);
     }
 }
 

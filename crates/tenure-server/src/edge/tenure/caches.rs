@@ -1,4 +1,7 @@
-//! The service for strict caches. Their leases are granted, renewed and released like others.
+//! The Caches service. A *strict cache* is a client's copy of a key prefix that is never stale: the response to a write waits until the
+//! cache has confirmed it, or its lease has expired.
+//!
+//! This service manages the prefixes that allow such caches, and receives the confirmations. The Leases service handles their leases.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,9 +17,9 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::from_proto;
-use crate::audit::Access;
 use crate::calls::caller::Caller;
 use crate::edge::{Context, errors};
+use crate::telemetry::audit::Access;
 
 /// A disallowed prefix keeps its place until the next step of the lease clock, which comes within a second. `Allow` waits for that.
 const ROOM_ATTEMPTS: u32 = 8;

@@ -1,5 +1,7 @@
-//! Limits the claims in one response to `Grant` or `KeepAlive`. A small request can name the same lease or holder 10,000 times, and the
-//! response repeats all of its claims each time. So the size of the store does not limit the response.
+//! Limits the size of the *claims* in one response to `Grant` or `KeepAlive`. A claim is a lease's place in the queue for a lock.
+//!
+//! A small request can name the same lease or holder 10,000 times, and the response repeats all of its claims each time. So the size of
+//! the store does not limit the response.
 
 use tenure_proto::leases as pb;
 use tonic::Status;

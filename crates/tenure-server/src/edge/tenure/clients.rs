@@ -1,4 +1,5 @@
-//! The service that lists the clients of this member. It reads their counters twice, so that the member keeps no history of them.
+//! The Clients service, which lists the clients of this member and their load for `tenure top`. To compute rates, a call reads the
+//! counters, waits, and reads them again. So the member needs no history of them.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -12,8 +13,8 @@ use tonic::{Request, Response, Status};
 
 use crate::calls::caller::Caller;
 use crate::calls::over_limit;
-use crate::clients::Client;
 use crate::edge::{Context, errors};
+use crate::telemetry::clients::Client;
 
 const WINDOW_MS_DEFAULT: u32 = 1000;
 const WINDOW_MS_MAX: u32 = 60_000;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_proto::leases as pb;
+use tenure_proto::limits::{TEXT_BYTES_MAX, TTL_MS_MIN};
 use tenure_replica::input::{LeaseQuery, LeaseState, NamePart, PageEnd, QueuePlace, QueueQuery};
 use tenure_state::caches::{self, PREFIX_BYTES_MAX, is_valid_prefix};
 use tenure_state::command::{Break, Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
@@ -12,15 +13,12 @@ use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tonic::{Code, Status};
 
 use super::secret::Secret;
-use crate::edge::draw_lease_id;
+use crate::edge::random_lease_id;
 
 /// The largest number of leases, IDs or keys in one message.
 const BATCH_MAX: usize = 10_000;
-const TTL_MIN_MS: u64 = 100;
 /// The longest TTL, grace period and lifetime. The longest TTL of etcd's API is the same.
 const TIME_MAX_MS: u64 = 9_000_000_000_000;
-/// The longest holder and reason.
-const TEXT_BYTES_MAX: usize = 256;
 /// The default for the lease of a cache.
 const CACHE_TTL_MS: u64 = 2_000;
 
@@ -91,11 +89,11 @@ fn new_lease(lease: pb::NewLease) -> Result<Asked, String> {
     } = lease;
     let is_cache = !cache_prefix.is_empty();
     let ttl_ms = if is_cache { cache_ttl_ms(&cache_prefix, ttl_ms)? } else { ttl_ms };
-    let ttl = time("ttl_ms", ttl_ms, TTL_MIN_MS)?;
+    let ttl = time("ttl_ms", ttl_ms, TTL_MS_MIN)?;
     let grace = time("grace_ms", grace_ms, 0)?;
-    let lifetime = time("lifetime_ms", lifetime_ms, TTL_MIN_MS)?;
+    let lifetime = time("lifetime_ms", lifetime_ms, TTL_MS_MIN)?;
     if ttl.is_zero() && parent == 0 {
-        return Err(format!("ttl_ms is 0; the minimum is {TTL_MIN_MS} for a lease without a parent"));
+        return Err(format!("ttl_ms is 0; the minimum is {TTL_MS_MIN} for a lease without a parent"));
     }
     if ttl.is_zero() && !(grace.is_zero() && lifetime.is_zero()) {
         return Err("grace_ms and lifetime_ms need ttl_ms; without it, the lease ends with its parent".into());
@@ -105,7 +103,7 @@ fn new_lease(lease: pb::NewLease) -> Result<Asked, String> {
     if resource.is_empty() && (only_if_free || !value.is_empty()) {
         return Err("value and only_if_free need a resource".to_owned());
     }
-    let id = if id == 0 { draw_lease_id() } else { LeaseId(id) };
+    let id = if id == 0 { random_lease_id() } else { LeaseId(id) };
     let secret = match (holder_only || is_cache, Secret::of(secret)?) {
         (true, _) if ttl.is_zero() => {
             return Err("holder_only needs ttl_ms; without it, the lease is not renewed".into());
@@ -195,7 +193,7 @@ fn lease_ids(ids: Vec<i64>) -> Result<Vec<LeaseId>, Status> {
 pub(super) fn keep_alive(request: pb::KeepAliveRequest) -> Result<Renewals, Status> {
     let pb::KeepAliveRequest { ids, ttl_ms, secret, expected_ttl_ms } = request;
     Ok(Renewals {
-        ttl: Some(time("ttl_ms", ttl_ms, TTL_MIN_MS).map_err(invalid)?).filter(|ttl| !ttl.is_zero()),
+        ttl: Some(time("ttl_ms", ttl_ms, TTL_MS_MIN).map_err(invalid)?).filter(|ttl| !ttl.is_zero()),
         ids: lease_ids(ids)?,
         secret: Secret::of(secret).map_err(invalid)?,
         expected_ttl: time("expected_ttl_ms", expected_ttl_ms, 0).map_err(invalid)?,

@@ -1,4 +1,5 @@
-//! A stream of renewals. Several messages are processed at the same time, and answered in their order.
+//! `Leases.KeepAlive`: a stream on which a client renews leases. Several messages are processed at the same time, and answered in their
+//! order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,11 +19,11 @@ use super::claim_budget::ClaimBudget;
 use super::old_client::OldClient;
 use super::secret::Secret;
 use super::{current, from_proto, to_proto};
-use crate::edge::Context;
+use crate::driver::handle::Renewals;
 use crate::edge::errors::Invalid;
-use crate::edge::pacer::Pacer;
-use crate::edge::renewers::{RenewedBy, Renewing, log_refused};
-use crate::handle::Renewals;
+use crate::edge::{Context, audit_refused_renewals};
+use crate::renewals::pacer::Pacer;
+use crate::renewals::renewers::{RenewedBy, Renewing};
 
 /// How many messages are processed at the same time. They share log entries, so this makes renewals cheaper.
 const MESSAGES_MAX: usize = 16;
@@ -48,7 +49,7 @@ pub(super) fn responses(
         let checked = request.and_then(from_proto::keep_alive);
         let paced = checked.map(|asked| (lock(&pacer).batch(1, note(&mut renewing, &asked)), asked));
         let (ctx, pacer, caller) = (Arc::clone(&ctx), Arc::clone(&pacer), renewing.caller().cloned());
-        // Only the first request can be one of those calls.
+        // An old client can miss a refusal only in its first request.
         let old_client = old_client.take().map(|client| (client, Arc::clone(&closed)));
         async move {
             let (pace, asked) = paced?;
@@ -56,7 +57,7 @@ pub(super) fn responses(
             let response = renew(&ctx, asked, pace).await;
             lock(&pacer).answered(false);
             let response = response?;
-            log_refused(caller.as_ref(), response.refused.iter().copied().map(LeaseId));
+            audit_refused_renewals(caller.as_ref(), response.refused.iter().copied().map(LeaseId));
             if let Some((client, closed)) = old_client {
                 client.check(&ctx, id_count, &response.refused, &closed).await?;
             }

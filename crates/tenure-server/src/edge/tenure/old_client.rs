@@ -1,7 +1,7 @@
 //! Reports refused renewals to Rust clients that do not know `KeepAliveResponse.refused`.
 //!
-//! They take a refused lease for one that has ended, which is safe, except in two calls that report a success. Later clients with the same
-//! user agent turn `refused` into an error in exactly these calls. So the server returns this error itself, and they see no difference.
+//! Such a client treats a refused lease as ended. That is safe, except in the two calls that [`OldClient`] names: they would report a
+//! success. So the server fails these calls with `permission denied`. [`rust_client`] recognizes these clients.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use crate::edge::{Context, errors, rust_client};
+use crate::compat::rust_client;
+use crate::edge::{Context, errors};
 
 /// `renew_leases` closes its stream right after the request. Programs with their own stream on the client's channel do not.
 const CLOSE_WAIT: Duration = Duration::from_millis(200);
@@ -26,7 +27,7 @@ pub(super) enum OldClient {
 
 impl OldClient {
     pub(super) fn of(metadata: &MetadataMap) -> Option<OldClient> {
-        let is_old = rust_client::is_early(metadata.as_ref());
+        let is_old = !rust_client::reads_refused_renewals(metadata.as_ref());
         is_old.then(|| if metadata.contains_key("hasleader") { OldClient::Stream } else { OldClient::Once })
     }
 

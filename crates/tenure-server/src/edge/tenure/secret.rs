@@ -1,4 +1,5 @@
-//! The secrets of holder-only leases. The log and the state have only the renewal IDs that are derived from them.
+//! The secrets of *holder-only* leases, which only a client that knows the secret can renew. The server derives a *renewal ID* from the
+//! secret and the lease's ID. The Raft log and the state contain only this ID, never the secret.
 
 use sha2::{Digest, Sha256};
 use tenure_state::ids::LeaseId;

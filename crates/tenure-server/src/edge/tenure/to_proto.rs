@@ -18,9 +18,9 @@ use tenure_text::escape::shown;
 use tonic::Code;
 
 use crate::clock::unix_ms;
-use crate::denied_renewals::{Denied, DeniedRenewals};
+use crate::driver::denied_renewals::{Denied, DeniedRenewals};
 use crate::edge::Context;
-use crate::edge::renewers::Renewers;
+use crate::renewals::renewers::Renewers;
 
 /// An upper bound for the size of a response without its leases.
 const ENVELOPE_BYTES: usize = 160;

@@ -1,4 +1,5 @@
-//! The service for upgrades that can be undone.
+//! The Upgrades service, for `tenure upgrade`. With `--hold-formats`, upgraded members keep writing the previous version's formats, so
+//! that they can be downgraded. This service reports the formats, and switches to the new ones.
 
 use std::time::Duration;
 

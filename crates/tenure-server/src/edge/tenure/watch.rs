@@ -1,4 +1,5 @@
-//! A stream of leases whose state has changed. The replica tells which leases changed, and this file reads the new values.
+//! `Leases.Watch`: streams the leases whose state has changed. The replica reports which leases changed, and this file reads their new
+//! values.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -4,10 +4,10 @@ use hyper::{Response, StatusCode};
 use serde_json::json;
 use tonic::{Code, Status};
 
-use crate::http::{FrontBody, JSON, plain};
+use crate::http::{JSON, RouterBody, plain};
 
 /// The response for a path that is not served.
-pub(in crate::http) fn not_found(path: &str) -> Response<FrontBody> {
+pub(in crate::http) fn not_found(path: &str) -> Response<RouterBody> {
     let message = match super::route(path) {
         Some(_) => "the JSON gateway is not served here: it is disabled, or this URL is for metrics",
         None if path.starts_with("/v2/") => "etcd's v2 API is not implemented; use /v3/",
@@ -17,7 +17,7 @@ pub(in crate::http) fn not_found(path: &str) -> Response<FrontBody> {
     plain(StatusCode::NOT_FOUND, JSON, error.to_string())
 }
 
-pub(super) fn unary(status: &Status) -> Response<FrontBody> {
+pub(super) fn unary(status: &Status) -> Response<RouterBody> {
     let error =
         json!({ "error": status.message(), "code": status.code() as i32, "message": status.message() });
     plain(http_status(status.code()), JSON, error.to_string())

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use tenure_state::ids::Revision;
 
 use super::schema::{Field, Kind, MessageId};
-use crate::rounding::{self, DIGITS, Ties};
+use crate::compat::rounding::{self, DIGITS, Ties};
 
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::RequireNone)

@@ -22,7 +22,7 @@ use crate::edge::large::{self, PREFIX_BYTES, Weighed};
 pub(super) const MESSAGES_MAX: usize = 10_000;
 /// How long the rest of a refused body is read. With unread data, the system would reset the connection, and the client might not see
 /// the response.
-const FAREWELL: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The gRPC messages of a request. `share` counts the body until it is converted.
 pub(super) async fn read<B>(
@@ -66,10 +66,9 @@ where
     B: Body<Data = Bytes> + Unpin + Send + 'static,
     B::Error: Send,
 {
-    tokio::spawn(tokio::time::timeout(
-        FAREWELL,
-        async move { while let Some(Ok(_)) = body.frame().await {} },
-    ));
+    tokio::spawn(tokio::time::timeout(DRAIN_TIMEOUT, async move {
+        while let Some(Ok(_)) = body.frame().await {}
+    }));
 }
 
 /// A stream has any number of objects. Other methods take the first one, and an empty body counts as an empty object.

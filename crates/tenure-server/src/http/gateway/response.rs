@@ -14,10 +14,10 @@ use super::errors;
 use super::routes::Route;
 use super::to_json::{self, Converter};
 use crate::calls::Sent;
+use crate::calls::deadline::Deadline;
 use crate::calls::response_memory::{Delivery, FREE_BYTES, Reading, ResponseMemory};
-use crate::edge::deadline::Deadline;
 use crate::edge::large::{self, PREFIX_BYTES};
-use crate::http::{FrontBody, JSON, plain, with_type};
+use crate::http::{JSON, RouterBody, plain, with_type};
 
 /// A large message is converted in pieces of this size. Other calls run between them.
 const PIECE_BYTES: usize = 32 << 10;
@@ -56,7 +56,7 @@ impl Messages {
         Ok(Messages { body: response.into_body(), route, reading, unread: Bytes::new(), memory, begun: None })
     }
 
-    pub(super) async fn unary(mut self) -> Result<Response<FrontBody>, Status> {
+    pub(super) async fn unary(mut self) -> Result<Response<RouterBody>, Status> {
         let mut json = self.begin("").await?.ok_or_else(|| Status::internal("the call has no response"))?;
         if self.begun.is_none() {
             self.finish().await?;
@@ -84,7 +84,7 @@ impl Messages {
     }
 
     /// Waits for the first message, because an error before it sets the HTTP status. A later error is the last line.
-    pub(super) async fn stream(mut self, mut deadline: Deadline) -> Result<Response<FrontBody>, Status> {
+    pub(super) async fn stream(mut self, mut deadline: Deadline) -> Result<Response<RouterBody>, Status> {
         let first = self.line(&mut deadline).await?;
         let open = first.is_some().then_some((self, deadline));
         let rest = stream::unfold(open, |open| async {
@@ -184,16 +184,16 @@ fn incomplete() -> Status {
 }
 
 /// The response if a stream fails before its first message. It is chunked too, because some clients can read nothing else here.
-pub(super) fn failed_stream(status: &Status) -> Response<FrontBody> {
+pub(super) fn failed_stream(status: &Status) -> Response<RouterBody> {
     chunked(errors::http_status(status.code()), stream::iter([Ok(errors::line(status).into())]))
 }
 
 fn chunked(
     status: StatusCode,
     lines: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
-) -> Response<FrontBody> {
+) -> Response<RouterBody> {
     let chunks = lines.map(|line| line.map(Frame::data));
-    with_type(status, JSON, FrontBody::Chunks(StreamBody::new(chunks.boxed())))
+    with_type(status, JSON, RouterBody::Chunks(StreamBody::new(chunks.boxed())))
 }
 
 /// Fails if the headers or trailers have an error.

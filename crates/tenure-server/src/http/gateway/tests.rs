@@ -8,7 +8,7 @@ use super::fuzzed::json_and_back;
 use super::request::{MESSAGES_MAX, messages};
 use super::routes::{ROUTES, route};
 use super::to_json;
-use crate::metrics::grpc::METHODS;
+use crate::telemetry::metrics::grpc::METHODS;
 
 fn refusal(path: &str, body: &str) -> String {
     let refused =

@@ -1,4 +1,4 @@
-//! Harmless frames close no connection, however many it has had. Floods of errors do.
+//! Tests that any number of harmless HTTP/2 frames leaves a connection open, and that a flood of errors closes it.
 
 use super::super::frame::{DATA, END_STREAM, HEAD_BYTES, HEADERS, Head, RESET};
 use super::*;
@@ -18,7 +18,7 @@ fn begin(stream: u32, path: &str) -> Vec<u8> {
 
 fn open(running: &Running) -> TcpStream {
     let mut socket = TcpStream::connect(address(&running.urls[0])).expect("a connection");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a time");
+    socket.set_read_timeout(Some(TEST_TIMEOUT)).expect("a time");
     socket.set_nodelay(true).expect("a socket");
     socket.write_all(&[PREFACE, SETTINGS].concat()).expect("it is open");
     socket

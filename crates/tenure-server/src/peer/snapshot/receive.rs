@@ -14,12 +14,12 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::sleep;
 
 use super::PIECE_BYTES;
+use crate::driver::to_loop::ToLoop;
 use crate::peer::hello::refuse;
-use crate::peer::incoming_snapshot::{IncomingSnapshot, Taken, Written, write_down};
+use crate::peer::incoming_snapshot::{IncomingSnapshot, Taken, Written, spawn_writer};
 use crate::peer::link::Link;
 use crate::peer::roster::Roster;
 use crate::peer::socket;
-use crate::to_loop::ToLoop;
 
 /// Takes the place of the connection number when a transfer is over.
 const OVER: u64 = u64::MAX;
@@ -84,7 +84,7 @@ async fn join(roster: &Roster, hello: &pb::Hello) -> Result<Rc<IncomingSnapshot>
         end(roster, &before, false).await;
     }
     let begun = roster.incoming.begin(from.0).map_err(|error| error.to_string());
-    let written = begun.and_then(|receiving| write_down(receiving).map_err(|error| error.to_string()));
+    let written = begun.and_then(|receiving| spawn_writer(receiving).map_err(|error| error.to_string()));
     let written = written.inspect_err(|_| roster.metrics.peers.snapshot_refused(from))?;
     let newest = watch::Sender::new(hello.epoch);
     let written = Mutex::new(written);

@@ -1,4 +1,4 @@
-//! Members that cannot be dialed, but can dial the others.
+//! Tests members that accept no connections, but can connect to the others.
 
 use super::snapshots::{stream, taker_on};
 use super::*;
@@ -72,9 +72,9 @@ fn a_member_that_cannot_be_dialed_gets_a_snapshot() {
 fn a_new_member_that_cannot_be_dialed_finds_the_others() {
     let mut a = Node::start(1);
     a.peers.members(vec![member(1, &a.url), member(2, nobody())]);
-    let sponsors = vec![a.url.clone()];
+    let seed_urls = vec![a.url.clone()];
     let election_timeout = Duration::from_millis(100);
-    let mut b = Node::start_on(listener().0, Me { sponsors, election_timeout, ..me(2, nobody()) });
+    let mut b = Node::start_on(listener().0, Me { seed_urls, election_timeout, ..me(2, nobody()) });
     b.expect(Heard::Connected(1));
     a.expect(Heard::Connected(2));
     a.send(2, named(1));

@@ -1,4 +1,4 @@
-//! Several processes that claim to be the same member.
+//! Tests what happens if several processes claim to be the same member.
 
 use super::lives::knowing;
 use super::*;
@@ -24,7 +24,7 @@ fn a_restarted_member_replaces_its_earlier_process_once_that_has_ended() {
                 assert!(refusal.why.contains("is still connected") && !refusal.for_good, "{refusal:?}");
             }
         }
-        assert!(began.elapsed() < PATIENCE);
+        assert!(began.elapsed() < TEST_TIMEOUT);
     };
     second.send(named(1));
     a.expect(Heard::From(2, named(1)));
@@ -59,7 +59,7 @@ fn a_connected_member_stays_and_a_process_on_a_copy_must_stop() {
         if is_last {
             break;
         }
-        assert!(began.elapsed() < PATIENCE, "{:?}", refusals.last());
+        assert!(began.elapsed() < TEST_TIMEOUT, "{:?}", refusals.last());
         original.send(named(epoch));
         a.expect(Heard::From(2, named(epoch)));
         thread::sleep(Duration::from_millis(50));
@@ -76,6 +76,6 @@ fn a_connected_member_stays_and_a_process_on_a_copy_must_stop() {
     a.expect(Heard::From(2, named(1)));
     drop(original);
     while !is_hello(&Raw::call(&a, &of(2, 13, 1)).1) {
-        assert!(began.elapsed() < PATIENCE);
+        assert!(began.elapsed() < TEST_TIMEOUT);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::Write as _;
 
-use crate::join::none_lives;
+use crate::peer::join::check_others_stopped;
 
 use super::*;
 
@@ -26,8 +26,8 @@ pub(super) fn knowing(id: u64) -> Node {
         (1..=3).map(|other| member(other, if other == id { &node.url } else { nobody() })).collect(),
     );
     let began = Instant::now();
-    while let Err(error) = ask_members(None, std::slice::from_ref(&node.url), PATIENCE) {
-        assert!(began.elapsed() < PATIENCE, "{error}");
+    while let Err(error) = ask_members(None, std::slice::from_ref(&node.url), TEST_TIMEOUT) {
+        assert!(began.elapsed() < TEST_TIMEOUT, "{error}");
     }
     node
 }
@@ -47,7 +47,7 @@ fn a_process_that_accepts_connections_may_be_a_running_member() {
         (&closes, "closes without a word"),
         (&stranger, "something listens at"),
     ] {
-        let error = none_lives(CLUSTER, &[member(4, nobody()), member(2, url)]).unwrap_err();
+        let error = check_others_stopped(CLUSTER, &[member(4, nobody()), member(2, url)]).unwrap_err();
         assert!(error.contains(why) && error.contains(url), "{error}");
     }
 }
@@ -74,6 +74,6 @@ fn no_connection_or_another_cluster_means_that_a_member_has_stopped() {
     let nameless = format!("http://{}:2380", "x".repeat(64));
     for url in [nobody().to_owned(), other.url.clone(), silent, nameless] {
         let cluster = if url == other.url { 0xc2 } else { CLUSTER };
-        none_lives(cluster, &[member(2, &url)]).unwrap();
+        check_others_stopped(cluster, &[member(2, &url)]).unwrap();
     }
 }

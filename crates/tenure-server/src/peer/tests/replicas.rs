@@ -11,7 +11,7 @@ use tenure_state::key::KeyRange;
 
 use super::*;
 use crate::clock::Monotonic;
-use crate::handle::Handle;
+use crate::driver::handle::Handle;
 
 struct Running {
     id: u64,
@@ -25,7 +25,7 @@ impl Running {
         listener.set_nonblocking(true).unwrap();
         let url = members[id as usize - 1].peer_urls[0].clone();
         let me = Me { incarnation, ..me(id, &url) };
-        let request_timeout = Nanos(PATIENCE.as_nanos() as u64);
+        let request_timeout = Nanos(TEST_TIMEOUT.as_nanos() as u64);
         let config = Config { request_timeout, grace: Nanos(0), ..Config::of(me.member, incarnation) };
         let (to_loop, mut inbox) = mailbox();
         let metrics = Arc::new(Metrics::new(me.member, 0, false));
@@ -80,7 +80,7 @@ fn turn(mut replica: Replica, mut peers: Peers, clock: Monotonic, inbox: &mut Re
                 Effect::Members(members) => peers.members(members),
                 Effect::Answer { ticket: Ticket(ticket), header, answer } => {
                     if let Some(waiting) = waiting.remove(&ticket) {
-                        let _ = waiting.send(answer.map(|answer| (header, answer)));
+                        let _ = waiting.send(answer.map(|answer| (header, answer)).into());
                     }
                 }
                 Effect::Halt(why) => panic!("{why}"),
@@ -92,7 +92,7 @@ fn turn(mut replica: Replica, mut peers: Peers, clock: Monotonic, inbox: &mut Re
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async { tokio::time::timeout(PATIENCE, future).await.expect("in time") })
+    runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, future).await.expect("in time") })
 }
 
 fn status(member: &Running) -> Box<Status> {
@@ -101,7 +101,7 @@ fn status(member: &Running) -> Box<Status> {
 
 /// The index of the leader that all members agree on.
 fn leader(members: &[Running]) -> usize {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     loop {
         let leaders: Vec<u64> = members.iter().map(|member| status(member).leader).collect();
         if leaders[0] != 0
@@ -122,7 +122,7 @@ fn put(member: &Running, key: &'static str) {
         lease: PutLease::Set(LeaseId::NONE),
         prev: false,
     };
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     // While the leader changes, the outcome of a write may be unknown.
     while let Err(failure) = block_on(member.handle.put(put.clone().validate().unwrap())) {
         assert!(Instant::now() < until, "{failure}");

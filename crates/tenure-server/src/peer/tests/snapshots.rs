@@ -174,12 +174,12 @@ fn a_sender_that_says_nothing_more_is_given_up_and_then_what_it_sent() {
     let (mut raw, _) = calls(&node, 2, 1, 1);
     raw.put(&stream(2)[..150]);
     assert_eq!(raw.take(), None);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     while dir.path().join("incoming").exists() {
         assert!(Instant::now() < until, "it is kept for ever");
         thread::sleep(Duration::from_millis(1));
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TEST_TIMEOUT;
     while node.metric("etcd_network_snapshot_receive_failures") < 1.0 {
         assert!(Instant::now() < until, "it is not counted");
         thread::sleep(Duration::from_millis(1));

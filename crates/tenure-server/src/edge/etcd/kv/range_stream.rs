@@ -24,11 +24,11 @@ use tonic::body::Body;
 
 use super::gathered::{Gathered, Gathering, RECORD_BYTES};
 use crate::calls::response_memory::Held;
+use crate::driver::handle::Pages;
 use crate::edge::etcd::outline::Outline;
 use crate::edge::etcd::pieces::Pieces;
 use crate::edge::large::Weighed;
 use crate::edge::{Context, encoded_body, errors};
-use crate::handle::Pages;
 
 /// Number of keys in the first chunk. The size of later chunks adapts, so that they approach the maximum size of a request.
 const FIRST_CHUNK_KEYS: usize = 10;

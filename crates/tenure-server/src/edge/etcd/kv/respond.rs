@@ -1,4 +1,5 @@
-//! Turns a reply with records into a response: at once if it is small and its values are in memory, and otherwise in pieces.
+//! Encodes the responses that contain keys and values. A small response whose values are in memory is encoded at once. Others are
+//! encoded piece by piece, as the client reads them.
 
 use std::sync::Arc;
 

@@ -26,12 +26,12 @@ use tokio_stream::Stream;
 use tonic::Status;
 use tonic::codegen::http::HeaderMap;
 
-use crate::edge::gate::Wording;
-use crate::edge::pacer::Pacer;
-use crate::edge::renewers::{Renewing, log_refused};
-use crate::edge::{Context, errors};
-use crate::handle::Renewals;
-use crate::to_loop::Answered;
+use crate::driver::handle::Renewals;
+use crate::driver::to_loop::Answered;
+use crate::edge::gate::ErrorRewriter;
+use crate::edge::{Context, audit_refused_renewals, errors};
+use crate::renewals::pacer::Pacer;
+use crate::renewals::renewers::Renewing;
 
 /// Maximum number of renewals in a batch. It also limits the requests that one poll reads.
 const BATCH_MAX: usize = 4096;
@@ -111,12 +111,12 @@ where
                 Poll::Ready(Some(Ok(request))) => self.waiting.push_back(LeaseId(request.id)),
                 Poll::Ready(Some(Err(status))) => {
                     self.ctx.stream_failures.received("lease-keepalive", &status);
-                    let wording = Wording {
+                    let error_rewriter = ErrorRewriter {
                         is_txn: false,
                         is_starting: false,
                         request_bytes_max: self.ctx.limits.max_request_bytes,
                     };
-                    self.ended = Some(wording.of(&status).unwrap_or(status));
+                    self.ended = Some(error_rewriter.of(&status).unwrap_or(status));
                 }
                 Poll::Ready(None) => self.ended = Some(Status::ok("")),
                 Poll::Pending => return,
@@ -144,7 +144,7 @@ where
             }
             return self.end(&errors::refusal(Refusal::PermissionDenied));
         }
-        log_refused(self.renewing.caller(), refused.into_iter());
+        audit_refused_renewals(self.renewing.caller(), refused.into_iter());
         self.has_responded = true;
         self.pacer.answered(!self.waiting.is_empty());
         Poll::Ready(Some(Ok(Frame::data(response::encode(self.ctx.header(header), &renewed)))))

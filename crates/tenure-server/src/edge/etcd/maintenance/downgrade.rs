@@ -5,7 +5,7 @@ use tenure_proto::etcdserverpb::DowngradeRequest;
 use tenure_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use tonic::{Code, Status};
 
-use crate::identity::ETCD_CLUSTER_VERSION;
+use crate::config::identity::ETCD_CLUSTER_VERSION;
 
 /// What a request asks for. etcd reads through the leader between [`parse`](Downgrade::parse) and
 /// [`check`](Downgrade::check).

@@ -21,8 +21,8 @@ use tokio_stream::Stream;
 use tonic::{Code, Status};
 
 use crate::calls::response_memory::Held;
+use crate::config::identity::ETCD_CLUSTER_VERSION;
 use crate::edge::{Context, errors};
-use crate::identity::ETCD_CLUSTER_VERSION;
 
 const BLOB_BYTES: usize = 32 * 1024;
 /// Maximum number of blobs that wait for the client. They must last until the reading thread looks again, or they limit the throughput.
@@ -31,10 +31,10 @@ const BLOBS_MAX: usize = 128;
 /// The memory for these blobs.
 pub(super) const MEMORY_BYTES: usize = BLOBS_MAX * BLOB_BYTES;
 /// How often the reading thread checks whether the client has taken a blob. Waking it for each blob would cost more CPU time.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The checkpoint cannot reuse the space of what is being read. So a client must read about 1 MiB/s on average, and may fall behind by half
 /// a minute.
-const PATIENCE: Patience = Patience { looks: 6_000, looks_max: 6_000, looks_per_blob: 6 };
+const WAIT_BUDGET: WaitBudget = WaitBudget { polls: 6_000, polls_max: 6_000, polls_per_blob: 6 };
 
 /// What the reading thread sends.
 enum Part {
@@ -46,21 +46,21 @@ enum Part {
 
 /// How many more times the reading thread may find that no blob was taken. Each blob that the client takes increases it.
 #[derive(Clone, Copy)]
-struct Patience {
-    looks: u32,
-    looks_max: u32,
-    looks_per_blob: u32,
+struct WaitBudget {
+    polls: u32,
+    polls_max: u32,
+    polls_per_blob: u32,
 }
 
-impl Patience {
+impl WaitBudget {
     fn taken(&mut self) {
-        self.looks = (self.looks + self.looks_per_blob).min(self.looks_max);
+        self.polls = (self.polls + self.polls_per_blob).min(self.polls_max);
     }
 
     /// False if the client was too slow.
-    fn looked_in_vain(&mut self) -> bool {
-        self.looks = self.looks.saturating_sub(1);
-        self.looks > 0
+    fn spend_poll(&mut self) -> bool {
+        self.polls = self.polls.saturating_sub(1);
+        self.polls > 0
     }
 }
 
@@ -71,15 +71,15 @@ struct Blobs {
     buffer: Vec<u8>,
     hash: Sha256,
     parts: mpsc::Sender<Part>,
-    patience: Patience,
+    wait_budget: WaitBudget,
     wanted: Wanted,
 }
 
 impl Blobs {
-    fn new(parts: mpsc::Sender<Part>, patience: Patience, wanted: Wanted) -> Blobs {
+    fn new(parts: mpsc::Sender<Part>, wait_budget: WaitBudget, wanted: Wanted) -> Blobs {
         let mut buffer = Vec::with_capacity(2 * BLOB_BYTES);
         let writer = Some(Writer::begin(&mut buffer));
-        Blobs { writer, buffer, hash: Sha256::new(), parts, patience, wanted }
+        Blobs { writer, buffer, hash: Sha256::new(), parts, wait_budget, wanted }
     }
 
     fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -124,23 +124,23 @@ impl Blobs {
         loop {
             part = match self.parts.try_send(part) {
                 Ok(()) => {
-                    self.patience.taken();
+                    self.wait_budget.taken();
                     return Ok(());
                 }
                 Err(TrySendError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
                 Err(TrySendError::Full(part)) => part,
             };
-            if !self.patience.looked_in_vain() {
+            if !self.wait_budget.spend_poll() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             if self.wanted.is_back() {
                 return Err(io::Error::other(StoreError::Replaced));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn broke(&self, error: &SnapshotError) {
+    fn send_error(&self, error: &SnapshotError) {
         let status = match error {
             SnapshotError::Reader(error) if error.kind() == io::ErrorKind::TimedOut => {
                 Status::new(Code::DeadlineExceeded, "tenure: nobody read the snapshot for too long")
@@ -170,7 +170,7 @@ impl Snapshot {
         permits: (OwnedSemaphorePermit, Option<Held>),
     ) -> Snapshot {
         let (sender, parts) = mpsc::channel(BLOBS_MAX);
-        let rows = Arc::new(Mutex::new(Blobs::new(sender, PATIENCE, storage.wanted())));
+        let rows = Arc::new(Mutex::new(Blobs::new(sender, WAIT_BUDGET, storage.wanted())));
         let end = Arc::clone(&rows);
         let sizes = storage.sizes();
         storage.backup(
@@ -181,7 +181,7 @@ impl Snapshot {
                 let ended = read.and_then(|()| blobs.end().map_err(SnapshotError::from));
                 if let Err(error) = ended {
                     tracing::info!(%error, "sending a snapshot to a client failed");
-                    blobs.broke(&error);
+                    blobs.send_error(&error);
                 }
             },
         );
@@ -244,14 +244,14 @@ impl Stream for Snapshot {
 mod tests {
     use super::*;
 
-    /// Sends blobs to a client that takes one every `looks_apart` checks. Returns how many were sent before the snapshot was cancelled.
-    fn sent_to_a_client_that_takes_one_each(looks_apart: u32) -> usize {
+    /// Sends blobs to a client that takes one every `polls_apart` checks. Returns how many were sent before the snapshot was cancelled.
+    fn sent_to_a_client_that_takes_one_each(polls_apart: u32) -> usize {
         let (sender, mut parts) = mpsc::channel(1);
-        let patience = Patience { looks: 30, looks_max: 30, looks_per_blob: 6 };
-        let mut blobs = Blobs::new(sender, patience, Wanted::default());
+        let wait_budget = WaitBudget { polls: 30, polls_max: 30, polls_per_blob: 6 };
+        let mut blobs = Blobs::new(sender, wait_budget, Wanted::default());
         let client = std::thread::spawn(move || {
             while parts.blocking_recv().is_some() {
-                std::thread::sleep(LOOK_EVERY * looks_apart);
+                std::thread::sleep(POLL_INTERVAL * polls_apart);
             }
         });
         let sent = (0..60).take_while(|_| blobs.send_blob(Bytes::from_static(b"blob")).is_ok()).count();
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn a_fast_client_does_not_wait_for_the_reading_thread() {
-        let bytes_per_s = (BLOBS_MAX * BLOB_BYTES) as f64 / LOOK_EVERY.as_secs_f64();
+        let bytes_per_s = (BLOBS_MAX * BLOB_BYTES) as f64 / POLL_INTERVAL.as_secs_f64();
         assert!(bytes_per_s >= 500e6, "no client gets more than {bytes_per_s} bytes per second");
     }
 

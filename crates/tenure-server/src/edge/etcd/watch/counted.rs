@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 
-use crate::audit::{Access, Subject};
 use crate::calls::caller::Caller;
 use crate::edge::errors;
+use crate::telemetry::audit::{Access, Subject};
 
 pub(super) struct Counted {
     caller: Arc<Caller>,

@@ -21,13 +21,13 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Code;
 
 use super::*;
+use crate::config::identity::Identity;
+use crate::driver::handle::Handle;
+use crate::driver::to_loop::ToLoop;
 use crate::edge::Limits;
 use crate::edge::fake;
 use crate::edge::fake::within;
-use crate::handle::Handle;
-use crate::identity::Identity;
-use crate::log_limiter::LogLimiter;
-use crate::to_loop::ToLoop;
+use crate::telemetry::log_limiter::LogLimiter;
 
 type Requests = UnboundedReceiverStream<Result<pb::WatchRequest, Status>>;
 
@@ -55,7 +55,7 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
     let ctx = Context {
         handle,
         identity,
-        members: crate::members::channel(MemberId(2)).1,
+        members: crate::driver::members::channel(MemberId(2)).1,
         is_joinable: true,
         forecast: Arc::default(),
         limits,
@@ -80,7 +80,7 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
 fn pair() -> Pair {
     let (sender, mut to_loop) = mailbox();
     let (ctx, stop) = context(Handle::new(sender));
-    ctx.handle.heard_term(3);
+    ctx.handle.observe_term(3);
     let (client, requests) = mpsc::unbounded_channel();
     let watching = Watching::new(ctx, Arc::default(), UnboundedReceiverStream::new(requests));
     let hub = match to_loop.try_recv() {

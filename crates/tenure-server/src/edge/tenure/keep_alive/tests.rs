@@ -8,7 +8,7 @@ use tenure_state::command::{LeaseTerms, Write};
 use tenure_state::ids::Revision;
 
 use super::*;
-use crate::edge::fake::{Fake, PATIENCE, header, within};
+use crate::edge::fake::{Fake, TEST_TIMEOUT, header, within};
 
 fn renewed(id: i64, left_ms: Option<u64>, is_whole: bool) -> Renewed {
     Renewed { id: LeaseId(id), remaining: left_ms.map(Nanos::from_millis), is_whole }
@@ -94,7 +94,7 @@ async fn messages_are_processed_together_and_answered_in_their_order() {
         () = std::future::ready(()) => {}
     }
     let sizes: Vec<usize> =
-        (0..MESSAGES_MAX).map(|_| sizes.recv_timeout(PATIENCE).expect("it is asked")).collect();
+        (0..MESSAGES_MAX).map(|_| sizes.recv_timeout(TEST_TIMEOUT).expect("it is asked")).collect();
     assert_eq!(sizes, (1..=MESSAGES_MAX).collect::<Vec<_>>());
 
     let fake = Fake::new(|input| {

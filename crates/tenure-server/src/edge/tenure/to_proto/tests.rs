@@ -4,8 +4,8 @@ use tenure_state::applied::LeaseRow;
 use tenure_state::command::LeaseDetails;
 
 use super::*;
-use crate::edge::renewers::ClientAddress;
-use crate::glimpse::Glimpse;
+use crate::driver::published_status::PublishedStatus;
+use crate::renewals::renewers::ClientAddress;
 
 fn secs(secs: u64) -> Nanos {
     Nanos::from_secs(secs)
@@ -157,8 +157,9 @@ fn an_ended_lease_says_why() {
 
 #[test]
 fn an_ended_lease_tells_whether_its_connection_was_closed_before() {
-    let glimpse = Arc::new(Glimpse::default());
-    let describer = Describer { renewers: Arc::new(Renewers::new(Arc::clone(&glimpse))), ..describer() };
+    let published_status = Arc::new(PublishedStatus::default());
+    let describer =
+        Describer { renewers: Arc::new(Renewers::new(Arc::clone(&published_status))), ..describer() };
     let address = ClientAddress(SocketAddr::from(([10, 0, 3, 9], 4711)));
     let mut renewing = describer.renewers.stream(Some(&address));
     renewing.renews(&[LeaseId(0x2a)]);
@@ -168,7 +169,7 @@ fn an_ended_lease_tells_whether_its_connection_was_closed_before() {
         Some(connection.closed_ms_before)
     };
     assert_eq!(closed_before(900, 1000), Some(0), "it was open");
-    glimpse.set_lease_clock(secs(950));
+    published_status.set_lease_clock(secs(950));
     drop(renewing);
     assert_eq!(closed_before(900, 940), Some(0), "it was closed later");
     assert_eq!(closed_before(900, 1000), Some(50_000));

@@ -1,4 +1,4 @@
-//! Converts a large message while it arrives. It keeps only the beginning of one small field.
+//! Converts a large protobuf message to JSON incrementally, as its bytes arrive. It buffers at most one small, incomplete field.
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 

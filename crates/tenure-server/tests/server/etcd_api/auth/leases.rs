@@ -110,6 +110,21 @@ async fn rust_clients_that_would_miss_a_refusal_get_an_error() {
 }
 
 #[tokio::test]
+async fn a_rust_client_that_names_the_capability_gets_refusals_in_the_response() {
+    let (served, root, ann) = root_and_ann().await;
+    root.grant(lease(2), &["secret"]).await;
+    let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");
+    let channel = endpoint.user_agent("tenure-client/0.1.0").expect("a name").connect_lazy();
+    let renewal = v1::KeepAliveRequest { ids: vec![2], ..Default::default() };
+    let mut request = Request::new(tokio_stream::once(renewal));
+    request.metadata_mut().insert("tenure-capabilities", "refused-renewals".parse().expect("text"));
+    let user = User { channel, token: ann.token.clone() };
+    let mut stream = user.leases().keep_alive(request).await.expect("a stream").into_inner();
+    let response = within(stream.next()).await.expect("a response").expect("no error");
+    assert_eq!(response.refused, [2]);
+}
+
+#[tokio::test]
 async fn users_do_not_learn_which_keys_others_attached_to_their_leases() {
     let (_served, root, ann) = root_and_ann().await;
     ann.grant(lease(1), &["a"]).await;

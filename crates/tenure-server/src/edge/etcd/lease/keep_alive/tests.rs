@@ -16,7 +16,7 @@ use tonic::codegen::http;
 use tonic::{Code, Streaming};
 
 use super::*;
-use crate::edge::fake::{CLUSTER, Fake, MEMBER, PATIENCE, header, within};
+use crate::edge::fake::{CLUSTER, Fake, MEMBER, TEST_TIMEOUT, header, within};
 
 type Request = Result<pb::LeaseKeepAliveRequest, Status>;
 
@@ -140,7 +140,7 @@ fn paced() -> (Fake, std::sync::mpsc::Receiver<Pace>, std::sync::mpsc::Sender<()
     let fake = Fake::new(move |input| {
         let Input::Renew { ids, pace, .. } = input else { panic!("only renewals, not {input:?}") };
         told.send(pace).expect("the test listens");
-        wait.recv_timeout(PATIENCE).expect("the test goes on");
+        wait.recv_timeout(TEST_TIMEOUT).expect("the test goes on");
         let renewed = ids.into_iter().map(|id| Renewed { id, remaining: None, is_whole: false }).collect();
         Some(Ok((header(9), Answer::Renewed(renewed))))
     });
@@ -160,7 +160,7 @@ async fn a_client_that_does_not_wait_for_answers_counts_as_flowing() {
     for (id, pace) in [(1, Pace::Unknown), (2, Pace::Flowing)] {
         go_on.send(()).expect("the loop waits");
         assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, id);
-        assert_eq!(paces.recv_timeout(PATIENCE), Ok(pace));
+        assert_eq!(paces.recv_timeout(TEST_TIMEOUT), Ok(pace));
     }
 }
 
@@ -172,16 +172,16 @@ async fn a_renewal_does_not_wait_behind_a_periodic_one() {
     sender.send(ask(1)).expect("the stream is open");
     go_on.send(()).expect("the loop waits");
     within(stream.next()).await.expect("an answer").expect("no error");
-    assert_eq!(paces.recv_timeout(PATIENCE), Ok(Pace::Unknown));
+    assert_eq!(paces.recv_timeout(TEST_TIMEOUT), Ok(Pace::Unknown));
     // The stream must be idle for at least this long.
     tokio::time::sleep(std::time::Duration::from_millis(40)).await;
     for id in [1, 2] {
         sender.send(ask(id)).expect("the stream is open");
         assert!(Pin::new(&mut stream).poll_next(&mut TaskContext::from_waker(Waker::noop())).is_pending());
     }
-    assert!(matches!(paces.recv_timeout(PATIENCE), Ok(Pace::Periodic { .. })));
+    assert!(matches!(paces.recv_timeout(TEST_TIMEOUT), Ok(Pace::Periodic { .. })));
     go_on.send(()).expect("the loop waits");
-    assert_eq!(paces.recv_timeout(PATIENCE), Ok(Pace::Flowing), "it was sent before the first response");
+    assert_eq!(paces.recv_timeout(TEST_TIMEOUT), Ok(Pace::Flowing), "it was sent before the first response");
     go_on.send(()).expect("the loop waits");
     for id in [1, 2] {
         assert_eq!(within(stream.next()).await.expect("an answer").expect("no error").id, id);
@@ -268,7 +268,7 @@ async fn requests_that_waited_behind_a_batch_are_batched_too() {
     let fake = Fake::new(move |input| {
         let Input::Renew { ids, .. } = input else { panic!("only renewals, not {input:?}") };
         told.send(ids.len()).expect("the test listens");
-        wait.recv_timeout(PATIENCE).expect("the test goes on");
+        wait.recv_timeout(TEST_TIMEOUT).expect("the test goes on");
         let renewed = ids.into_iter().map(|id| Renewed { id, remaining: None, is_whole: false }).collect();
         Some(Ok((header(9), Answer::Renewed(renewed))))
     });

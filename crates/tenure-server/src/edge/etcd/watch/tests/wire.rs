@@ -43,7 +43,7 @@ fn replica(to_loop: Receiver<ToLoop>) {
                 hub.publish(&state, applied.events, &mut out);
                 let header = Header { revision: state.revision(), term: 5 };
                 let reply = applied.reply.expect("a put is not refused");
-                let _ = answer.send(Ok((header, Answer::Applied(reply))));
+                let _ = answer.send(Ok((header, Answer::Applied(reply))).into());
             }
             ToLoop::Stop => return,
             _ => panic!("nothing else is asked here"),

@@ -1,0 +1,55 @@
+//! A few values of the replica, such as its lease clock, that any thread can read without sending a request. The main loop updates them
+//! after each *turn*, which is one pass of the loop.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+use tenure_replica::Replica;
+use tenure_state::command::RECEIPTS_FORMAT;
+use tenure_state::ids::Nanos;
+
+use super::pressure::Pressure;
+
+#[derive(Debug, Default)]
+pub(crate) struct PublishedStatus {
+    lease_clock: AtomicU64,
+    entry_format: AtomicU32,
+    receipt_count: AtomicU64,
+    is_starting: AtomicBool,
+    pub(crate) pressure: Pressure,
+}
+
+impl PublishedStatus {
+    pub(crate) fn update(&self, replica: &Replica) {
+        self.lease_clock.store(replica.lease_clock().0, Ordering::Relaxed);
+        self.entry_format.store(replica.state().format(), Ordering::Relaxed);
+        self.receipt_count.store(replica.state().receipt_count(), Ordering::Relaxed);
+        self.is_starting.store(replica.is_starting(), Ordering::Relaxed);
+        self.pressure.measure(replica.state());
+    }
+
+    /// The replicated clock that lease deadlines refer to. Local records about leases use it, so that they fit into the timeline of a lease.
+    /// On a follower, it is up to 200 ms behind.
+    pub(crate) fn lease_clock(&self) -> Nanos {
+        Nanos(self.lease_clock.load(Ordering::Relaxed))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_lease_clock(&self, now: Nanos) {
+        self.lease_clock.store(now.0, Ordering::Relaxed);
+    }
+
+    /// See [`Replica::is_starting`].
+    pub(crate) fn is_starting(&self) -> bool {
+        self.is_starting.load(Ordering::Relaxed)
+    }
+
+    /// `None` until the cluster keeps receipts.
+    pub(crate) fn receipt_count(&self) -> Option<u64> {
+        (self.entry_format() >= RECEIPTS_FORMAT).then(|| self.receipt_count.load(Ordering::Relaxed))
+    }
+
+    /// The format of entries that is in use.
+    pub(crate) fn entry_format(&self) -> u32 {
+        self.entry_format.load(Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,96 @@
+//! The audit log: one JSON line for each write, administrative call and refusal that this member has answered. The lines have no values and
+//! no secrets, because a [`Subject`] has no place for them.
+
+mod line;
+mod output;
+mod subject;
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use prometheus::IntCounter;
+use tenure_state::key::KeyRange;
+use tonic::Code;
+
+use self::output::Output;
+pub(crate) use self::subject::{Access, Subject};
+use super::clients::Client;
+use super::logging::ADMIN;
+use crate::config::AuditConfig;
+
+/// The default writes nothing.
+#[derive(Default)]
+pub(crate) struct Audit {
+    output: Option<Output>,
+    /// Empty for all keys.
+    prefixes: Vec<KeyRange>,
+}
+
+/// A call that has ended, or a part of it that was refused.
+pub(crate) struct Entry<'a> {
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) client: Option<&'a Client>,
+    pub(crate) path: &'static str,
+    pub(crate) subject: &'a Subject,
+    pub(crate) code: Code,
+    pub(crate) error: &'a str,
+}
+
+impl Audit {
+    /// `dropped` counts the lines that cannot be written.
+    pub(crate) fn start(config: Option<&AuditConfig>, dropped: IntCounter) -> anyhow::Result<Audit> {
+        let Some(AuditConfig { output, prefixes }) = config else { return Ok(Audit::default()) };
+        let prefixes = prefixes.iter().map(|prefix| KeyRange::prefix(Bytes::from(prefix.clone()))).collect();
+        Ok(Audit { output: Some(Output::start(output.clone(), dropped)?), prefixes })
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.output.is_some()
+    }
+
+    pub(crate) fn write(&self, entry: &Entry) {
+        if let Some(output) = &self.output
+            && (self.prefixes.is_empty() || entry.subject.may_touch(&self.prefixes))
+        {
+            output.push(&line::of(entry), is_refusal(entry.code));
+        }
+    }
+
+    /// Writes the last lines. Later ones are lost.
+    pub(crate) fn close(&self) {
+        self.output.iter().for_each(Output::close);
+    }
+}
+
+/// Whether a call that ends with this code has certainly changed nothing. The other codes also end calls whose client has left, or whose
+/// member has no leader or stops.
+pub(crate) fn is_refusal(code: Code) -> bool {
+    use Code::{Cancelled, DeadlineExceeded, Internal, Unavailable, Unknown};
+    !matches!(code, Code::Ok | Cancelled | DeadlineExceeded | Unavailable | Unknown | Internal)
+}
+
+impl Entry<'_> {
+    /// Writes a line to the server's own log, at any level.
+    pub(crate) fn log_admin_call(&self) {
+        let what = match self.code {
+            Code::Ok if self.path.contains(".Auth/") => "changed users or roles",
+            Code::Ok => "served an administrative call",
+            // Without a subject, the service has not seen the request.
+            _ if is_refusal(self.code) || self.subject.change.is_none() => return,
+            _ => "an administrative call has ended, and may have taken effect",
+        };
+        let change = self.subject.change.as_deref().unwrap_or(self.method());
+        let client = self.address.map(tracing::field::display);
+        let error = (self.code != Code::Ok).then_some(self.error);
+        tracing::info!(target: ADMIN, by = self.user(), change, client, error, "{what}");
+    }
+
+    fn user(&self) -> Option<&str> {
+        self.client?.origin.user.as_deref()
+    }
+
+    /// Such as `KV/Put`.
+    fn method(&self) -> &str {
+        self.path.rsplit('.').next().unwrap_or_default()
+    }
+}
