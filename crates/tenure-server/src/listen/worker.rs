@@ -76,7 +76,7 @@ impl Worker {
             ReplyQueue::install();
             loop {
                 tokio::select! {
-                    Some(accepted) = queue.recv() => self.serve(dealt, &secured, open.clone()),
+                    Some(accepted) = queue.recv() => self.serve(accepted, &secured, open.clone()),
                     Some(Secured { stream, client, scope, held }) = handshakes.recv() => match stream {
                         Stream::Tls(stream) => {
                             let name = Tls::name_of(&stream);
