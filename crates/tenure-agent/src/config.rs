@@ -87,13 +87,15 @@ pub struct ConfigSet {
 /// Who changes something, and why.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Author {
+    /// The name of the person or program. The cluster does not verify it.
     pub author: String,
+    /// The reason for the change. It can be empty.
     #[serde(default)]
     pub note: String,
 }
 
 impl Author {
-    /// Without a note, the history says which version was published again.
+    /// Returns the author for a rollback to `version`. An empty note becomes `rollback to version N`.
     #[must_use]
     pub fn of_rollback(self, version: u64) -> Author {
         if self.note.is_empty() {
@@ -107,9 +109,12 @@ impl Author {
 /// A version in the history of a set.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Version {
+    /// The number of the version. Each publish increments it.
     #[serde(default)]
     pub version: u64,
+    /// The time of the publish, by the clock of the publishing program.
     pub published_at_unix_ms: i64,
+    /// Who published the version, and why.
     #[serde(flatten)]
     pub by: Author,
     /// `None` if this is the deletion of the set.
@@ -122,25 +127,27 @@ pub struct Version {
 /// A set in the list of all sets.
 #[derive(Debug, Clone, Serialize)]
 pub struct Listed {
+    /// The name of the set.
     pub set: String,
     /// The newest version in the history. 0 if there is none, because the set was written by another program.
     pub version: u64,
-    /// Without the overrides of removed items, which do not apply.
+    /// The number of overrides that apply. Overrides of removed items do not count.
     pub overrides: usize,
 }
 
-/// What a change is based on.
+/// The stored state of a set, which is read before each change.
 struct Stored {
     /// An error if another program has damaged the set.
     items: Result<Option<Items>, ConfigError>,
     mod_revision: i64,
     /// Whether one transaction has written the key and a version. That rules out a [`DirectEdit`].
     is_published: bool,
-    /// Sorted.
+    /// The numbers of the versions in the history, in ascending order.
     versions: Vec<u64>,
 }
 
 impl ConfigSet {
+    /// Creates a handle for the set `name`, without sending a request. Fails if the name is invalid.
     pub fn new(client: &Client, name: impl Into<String>) -> Result<ConfigSet, ConfigError> {
         let name = name.into();
         names::check(&name).map_err(|why| invalid("set", &name, why))?;
@@ -153,6 +160,7 @@ impl ConfigSet {
         ConfigSet { expected_revision: Some(revision), ..self }
     }
 
+    /// Lists all sets, each with its newest version and its number of overrides.
     pub async fn list(client: &Client) -> Result<Vec<Listed>, ConfigError> {
         ConfigSet::list_from(client, "", "", 0).await
     }
@@ -206,6 +214,7 @@ impl ConfigSet {
         Ok(sets)
     }
 
+    /// The name of the set.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -233,7 +242,8 @@ impl ConfigSet {
             for (path, value) in each_leaf(changes) {
                 let name = path.join(".");
                 match (find(items, &name), value) {
-                    (found, Value::Null) => found.iter().for_each(|path| remove(items, path)),
+                    (Some(found), Value::Null) => remove(items, &found),
+                    (None, Value::Null) => {}
                     (Some(_), Value::Object(_)) => {}
                     (found, value) => {
                         names::check_last(&name).map_err(|why| invalid("item", &name, why))?;
@@ -295,7 +305,8 @@ impl ConfigSet {
         self.checked_change(&self.stored().await?, items, &Author::default(), None).await.map(drop)
     }
 
-    /// Writes one item, where it is or where a set that this one extends has it.
+    /// Publishes a value for one item, and returns the new version, or `None` if nothing changed. An item that this set already has or
+    /// inherits keeps its nesting.
     pub async fn put(&self, by: &Author, item: &str, value: Value) -> Result<Option<u64>, ConfigError> {
         names::check_last(item).map_err(|why| invalid("item", item, why))?;
         let inherited = match self.read().await {
@@ -312,6 +323,8 @@ impl ConfigSet {
         .await
     }
 
+    /// Publishes a version without `item`, and returns its number. Fails with [`ConfigError::NoItem`] if this set itself has no such
+    /// item.
     pub async fn remove_item(&self, by: &Author, item: &str) -> Result<Option<u64>, ConfigError> {
         self.publish(by, |items| {
             let path = find(items, item).ok_or_else(|| self.no_item(item))?;
@@ -338,7 +351,8 @@ impl ConfigSet {
         }
     }
 
-    /// Fails if another set extends this one. Returns a transaction that fails if one may have begun to.
+    /// Fails if another set extends this one. Otherwise, returns a transaction that fails if another set may have started to extend it
+    /// since.
     async fn while_not_extended(&self) -> Result<Txn, ConfigError> {
         let sets = self.client.get(Get::prefix(set_key(""))).await?;
         for kv in &sets.kvs {
@@ -449,7 +463,7 @@ impl ConfigSet {
         }
     }
 
-    /// The set that this one is to extend, with those that it extends.
+    /// Reads the set `parent` and all sets that it extends.
     async fn parents(&self, parent: &str) -> Result<Complete, ConfigError> {
         let set = self.name.clone();
         if parent == set {

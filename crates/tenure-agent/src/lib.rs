@@ -1,5 +1,5 @@
-//! What people build on leases: services, configuration, scheduled jobs and web sessions. Everything is stored in plain keys,
-//! which any etcd client can read.
+//! Service discovery, configuration, scheduled jobs and web sessions, built on Tenure's keys and leases. Everything is stored in plain
+//! keys, which any etcd client can read.
 //!
 //! | to | use |
 //! |---|---|

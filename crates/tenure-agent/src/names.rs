@@ -1,4 +1,4 @@
-//! Which names people can give to things that become a part of a key.
+//! Validates the names that become part of a key: those of services, jobs, configuration sets and their items.
 
 const NAME_BYTES_MAX: usize = 256;
 

@@ -1,4 +1,5 @@
-//! Answers to the questions of operators, as plain data. Commands and the agent's routes present the same reports.
+//! Reports about leases, locks, members and jobs, for operators. They are plain data, so the commands of `tenure` and the agent's HTTP
+//! routes present the same reports.
 //!
 //! Causes, events and problems are enums. They serialize with their name in `kind`, next to their parameters, so that a front end can
 //! translate them. `Display` gives the English text of the commands.

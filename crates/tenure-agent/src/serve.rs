@@ -17,6 +17,7 @@ mod api;
 mod certificate;
 mod console;
 mod consul;
+mod consul_store;
 mod context;
 mod copies;
 mod dns;
@@ -24,7 +25,7 @@ mod failures;
 mod fields;
 mod http;
 mod instance;
-mod kv;
+mod json_memory;
 mod listen;
 mod local;
 mod metrics;
@@ -35,8 +36,6 @@ mod routes;
 mod settings;
 mod state_dir;
 mod tokens;
-mod warden;
-mod weight;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -45,7 +44,7 @@ use tokio::{task::JoinSet, time};
 
 use self::{certificate::Certificate, context::Context, state_dir::StateDir, tokens::Tokens};
 pub use self::{
-    kv::keys::CONSUL_PREFIX,
+    consul_store::keys::CONSUL_PREFIX,
     settings::{Listen, Settings, StartError},
     tokens::Role,
 };
@@ -78,13 +77,13 @@ impl Agent {
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.catalog).keep_dropping_responses());
-        tasks.spawn(Arc::clone(&context.pulse).run());
+        tasks.spawn(Arc::clone(&context.leader_poll).run());
         tasks.spawn(Arc::clone(&context.nodes).run());
-        tasks.spawn(Arc::clone(&context.kv.watches).end_idle());
+        tasks.spawn(Arc::clone(&context.consul_store.watches).end_idle());
         tasks.spawn(Arc::clone(&context.local).note_running());
-        tasks.spawn(Arc::clone(&context.local).follow_gauges());
+        tasks.spawn(Arc::clone(&context.local).follow_stages());
         tasks.spawn(failures::run(Arc::clone(&context)));
-        tasks.spawn(warden::run(Arc::clone(&context)));
+        tasks.spawn(consul::session_invalidation::run(Arc::clone(&context)));
         if let Some(certificate) = &context.certificate {
             tasks.spawn(Arc::clone(certificate).follow());
         }
@@ -108,11 +107,12 @@ impl Agent {
         &self.urls
     }
 
+    /// The address on which the agent serves DNS, or `None` if DNS is disabled.
     pub fn dns_address(&self) -> Option<SocketAddr> {
         self.dns_address
     }
 
-    /// The name that it adds to the IDs of its instances.
+    /// The name of the agent's node. Its instances have the ID `ID@NODE` in the cluster.
     pub fn node(&self) -> &str {
         &self.context.local.node.name
     }
@@ -122,13 +122,17 @@ impl Agent {
         self.needs_tokens
     }
 
+    /// The secret token with which HTTP callers get this role.
     pub fn token(&self, role: Role) -> &str {
         self.context.tokens.text(role)
     }
 
     /// Reads the certificate and [`Settings::service_files`] again. If one of them is invalid, its old content remains in effect.
     pub async fn reload(&self) -> Result<(), StartError> {
-        let certificate = self.context.certificate.iter().try_for_each(|certificate| certificate.reload());
+        let certificate = match &self.context.certificate {
+            Some(certificate) => certificate.reload(),
+            None => Ok(()),
+        };
         self.context.local.load_files().await.and(certificate)
     }
 
@@ -143,7 +147,8 @@ impl Agent {
     }
 }
 
-/// Reports a problem before the first visitor meets it. Each check tries again.
+/// Starts the cache of web sessions early, so that a problem is logged before a visitor meets it. After a failure, each check of a
+/// session tries again.
 async fn start_session_cache(context: Arc<Context>) {
     if let Err(error) = context.session_cache().await {
         tracing::warn!(%error, "the strict cache of sessions has not started, so checks of sessions fail");

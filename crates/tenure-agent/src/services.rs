@@ -38,21 +38,17 @@
 //! ```
 
 mod address;
-mod audit;
 mod changes;
 mod check;
 mod check_state;
 mod gate;
-#[cfg(feature = "serve")]
-mod gauge;
 mod health;
 mod instance;
+mod key_poll;
 mod late;
 mod lease;
 mod listing;
 mod notation;
-#[cfg(feature = "serve")]
-mod onset;
 mod outcome;
 mod plan;
 mod probe;
@@ -62,8 +58,12 @@ mod registration;
 mod removal;
 mod rounds;
 mod spec;
+#[cfg(feature = "serve")]
+mod stage_cell;
+#[cfg(feature = "serve")]
+mod state_start;
 mod status;
-mod succession;
+mod takeover;
 mod value;
 
 use std::{collections::BTreeMap, ffi::OsString, sync::Arc, time::Duration};
@@ -73,33 +73,33 @@ use tenure_client::{
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
+#[cfg(feature = "serve")]
+pub(crate) use self::{
+    check_state::{CheckState, CheckStatus, unpack_checks},
+    instance::NAME_BYTES_MAX,
+    outcome::Outcome,
+    registration::Outcomes,
+    removal::{Removal, Why},
+    spec::{Action, HttpRequest},
+    stage_cell::{StageCell, StageQueue},
+    state_start::{StateStart, state_starts},
+    status::Stage,
+};
 use self::{
-    audit::Audit,
-    gate::Gate,
+    gate::RenewalGate,
     health::Checks,
     instance::InstanceName,
+    key_poll::KeyPoll,
     lease::{DEREGISTERED, Protection, revoke},
-    plan::Memory,
+    plan::RoundState,
     probe::{Defaults, Probe},
     reconcile::Registrar,
     spec::Schedule,
     value::Value,
 };
-#[cfg(feature = "serve")]
-pub(crate) use self::{
-    check_state::{CheckState, CheckStatus, unpack_checks},
-    gauge::{Gauge, GaugeQueue},
-    instance::NAME_BYTES_MAX,
-    onset::{Onset, onsets},
-    outcome::Outcome,
-    registration::Outcomes,
-    removal::{Removal, Why},
-    spec::{Action, HttpRequest},
-    status::Stage,
-};
 pub(crate) use self::{
     probe::Reach,
-    reconcile::{Audience, Start},
+    reconcile::{StageSink, Start},
     registration::Handle,
 };
 
@@ -124,7 +124,7 @@ const STALL_WAIT: Duration = Duration::from_millis(500);
 pub struct Services {
     client: Client,
     group: LeaseGroup,
-    audit: Audit,
+    key_poll: KeyPoll,
     rounds: Arc<Semaphore>,
     supervisor: Vec<OsString>,
     tls: Tls,
@@ -134,13 +134,16 @@ pub struct Services {
 /// An instance to register.
 #[derive(Debug, Clone)]
 pub struct Service {
+    /// The name of the service, which all its instances share.
     pub name: String,
-    /// The default is `<host>-<port>`, so an instance that restarts takes the place of the earlier one.
+    /// The ID of the instance. The default is `<host>-<port>`, so an instance that restarts replaces the earlier one.
     pub id: Option<String>,
     /// Where clients and checks reach it: a host name or an IP address.
     pub address: String,
     pub port: Option<u16>,
+    /// Labels by which clients can select instances.
     pub tags: Vec<String>,
+    /// Free-form metadata for clients.
     pub meta: BTreeMap<String, String>,
     /// All must pass; [`Services::register_with`] adds more. An instance without checks is healthy while its lease is renewed.
     pub checks: Vec<Check>,
@@ -157,21 +160,27 @@ pub(crate) struct Prepared {
     probes: Vec<(Schedule, Option<Probe>)>,
 }
 
+/// The error of an operation on services.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
+    /// The name of the service or the ID of the instance is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
+    /// A health check is invalid.
     #[error(transparent)]
     Check(#[from] CheckError),
+    /// The instance is not registered.
     #[error("{service} has no instance {id}")]
     NotFound { service: String, id: String },
     #[error("{service}/{id} is not in maintenance")]
     NotInMaintenance { service: String, id: String },
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
 
 impl Service {
+    /// Describes an instance without a port or checks, with a TTL of 10 s and a grace period of 30 s.
     pub fn new(name: impl Into<String>, address: impl Into<String>) -> Service {
         Service {
             name: name.into(),
@@ -197,15 +206,16 @@ impl Service {
 }
 
 impl Services {
+    /// Creates a handle for the services of the client's cluster.
     pub fn new(client: Client) -> Services {
         let client = client.with_write_ids();
         let group = client.lease_group().wait_after_stall(STALL_WAIT);
-        let audit = Audit::new(client.clone());
+        let key_poll = KeyPoll::new(client.clone());
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
         Services {
             client,
             group,
-            audit,
+            key_poll,
             rounds,
             supervisor: Vec::new(),
             tls: Tls::default(),
@@ -264,7 +274,7 @@ impl Services {
         let start = Start::default();
         let is_stopping = start.is_stopping.clone();
         let (sender, status) = watch::channel(Status::Registering { error: None });
-        let handle = self.start(prepared, start, Audience::Library(sender));
+        let handle = self.start(prepared, start, StageSink::Library(sender));
         Ok(Registration { handle, reported, is_stopping, status })
     }
 
@@ -285,7 +295,7 @@ impl Services {
         Ok(Prepared { name, service, probes })
     }
 
-    pub(crate) fn start(&self, prepared: Prepared, start: Start, audience: Audience) -> Handle {
+    pub(crate) fn start(&self, prepared: Prepared, start: Start, stage_sink: StageSink) -> Handle {
         let Prepared { name, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
             prepared;
         let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
@@ -295,20 +305,20 @@ impl Services {
         let registrar = Box::new(Registrar {
             client: self.client.clone(),
             group: self.group.clone(),
-            audit: self.audit.clone(),
+            key_poll: self.key_poll.clone(),
             name: name.clone(),
             value: Value { checks: start.labels, ..Value::of(record) }.encode().into(),
             ttl,
             grace,
             protection: self.protection,
-            gate: Arc::new(Gate::new(&checks, start.node_checks.clone())),
+            gate: Arc::new(RenewalGate::new(&checks, start.node_checks.clone())),
             checks,
             node_checks: start.node_checks,
-            audience,
+            stage_sink,
             lease: None,
             earlier: start.lease,
             is_restart: start.is_restart,
-            memory: Memory::default(),
+            round_state: RoundState::default(),
         });
         let (stop, stopped) = oneshot::channel();
         Handle {
@@ -413,7 +423,7 @@ impl Services {
         if response.succeeded { Ok(()) } else { Err(not_found(name)) }
     }
 
-    /// It is an error if the instance is not in maintenance.
+    /// Returns an instance to service. Fails if it is not in maintenance.
     pub async fn end_maintenance(&self, service: &str, id: &str) -> Result<(), ServiceError> {
         let name = InstanceName::new(service, id)?;
         let deleted = self.client.delete(Delete::key(name.maintenance_key())).await?.deleted;

@@ -65,6 +65,7 @@ fn lease_text(lease: i64) -> Option<String> {
     (lease != 0).then(|| LeaseId(lease).to_string())
 }
 
+/// The header of a response: which member answered, and at which revision.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Header {
@@ -72,12 +73,13 @@ pub struct Header {
     pub cluster_id: u64,
     #[serde(serialize_with = "hex")]
     pub member_id: u64,
+    /// The revision of the store when the member answered.
     pub revision: i64,
     pub raft_term: u64,
 }
 
 impl Header {
-    /// Responses inside a transaction have an empty header. Only the header of the transaction is filled.
+    /// Whether this is the empty header of a response inside a transaction. Only the transaction's own header is filled.
     pub fn is_inner(&self) -> bool {
         self.cluster_id == 0
     }

@@ -60,24 +60,27 @@ const BY_USER: &str = "/sessions-by-user/";
 pub(crate) const PREFIXES: [&str; 2] = [SESSIONS, BY_USER];
 
 const IDLE: Duration = Duration::from_secs(30 * 60);
+/// The shortest idle timeout that a session can have.
 pub const IDLE_MIN: Duration = Duration::from_secs(1);
-/// A server keeps all sessions in memory.
+/// The maximum size of a session's data as JSON. It is limited because sessions take memory on the servers.
 pub const DATA_BYTES_MAX: usize = 64 * 1024;
-/// The name of the user is part of a key.
+/// The maximum length of a user's name, which becomes part of a key.
 pub const USER_BYTES_MAX: usize = 256;
 
 /// How many sessions are read in one request. etcd's default limit is 128.
 const READS_PER_TXN: usize = 100;
 
+/// The error of an operation on web sessions.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WebSessionError {
-    /// What the caller gave is outside the limits.
+    /// An argument is outside the limits, for example because the data is too large.
     #[error("{0}")]
     Invalid(String),
     /// Someone else has written the key of a session.
     #[error("the key {key} is not a web session: {why}")]
     Damaged { key: String, why: String },
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
@@ -90,6 +93,7 @@ pub struct Content {
     /// The session ends if it is not touched for this long. The default is 30 minutes.
     #[serde(rename = "idle_ms", with = "milliseconds")]
     pub idle: Duration,
+    /// The application's data: at most [`DATA_BYTES_MAX`] bytes as JSON.
     pub data: Map<String, Value>,
 }
 
@@ -120,6 +124,7 @@ pub struct WebSessions {
 }
 
 impl WebSessions {
+    /// Creates a handle for the web sessions of the client's cluster.
     pub fn new(client: Client) -> WebSessions {
         let touches = Arc::new(Touches::new(client.clone()));
         WebSessions { client: client.with_write_ids(), touches }
@@ -138,7 +143,7 @@ impl WebSessions {
         Ok((token, WebSession { id, content, lease: granted.id(), revision: granted.header.revision }))
     }
 
-    /// `None` if the session has ended, or never existed.
+    /// Reads a session without extending it. Returns `None` if it has ended, or never existed.
     pub async fn get(&self, id: SessionId) -> Result<Option<WebSession>, WebSessionError> {
         Ok(self.read(id).await?.map(|stored| stored.session))
     }

@@ -1,4 +1,5 @@
-//! Complete sets: the items of a set, those of the sets that it extends, and all overrides, at one revision.
+//! Reads a *complete* configuration set: its own items, the items that it inherits through `extends`, and all overrides. Everything is
+//! read at one revision.
 
 use std::collections::{HashMap, HashSet};
 
@@ -20,28 +21,34 @@ pub const EXTENDS: &str = "extends";
 /// A longer chain is a mistake. Its keys must also fit into one transaction.
 pub const CHAIN_LEN_MAX: usize = 32;
 
+/// A configuration set with its inherited items and its overrides. [`Complete::items`] returns the values that apply.
 #[derive(Debug, Clone)]
 pub struct Complete {
+    /// The revision of the cluster at which all layers were read.
     pub revision: i64,
     /// The set itself, the set that it extends, and so on.
     pub layers: Vec<Layer>,
 }
 
-/// What one set contributes.
+/// The items and overrides of one set in a chain of `extends`.
 #[derive(Debug, Clone)]
 pub struct Layer {
+    /// The name of the set.
     pub set: String,
     /// The published items, and those that exist only as long as their overrides.
     pub items: Items,
     pub overrides: Vec<Override>,
+    /// The revision at which the set was last published.
     pub mod_revision: i64,
 }
 
 /// A value that replaces that of an item until its lease ends.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Override {
+    /// The dotted name of the item, such as `log.level`.
     pub item: String,
     pub value: Value,
+    /// The override ends with this lease.
     pub lease: LeaseId,
 }
 
@@ -63,7 +70,8 @@ impl<'a> Origins<'a> {
 }
 
 impl Complete {
-    /// Reads a set. `names` are the set and those that it extended when it was read the last time. If that is still so, one request is enough.
+    /// Reads the set `names[0]`. The other names are the sets that it extended at the last read; see [`Complete::names`]. If this chain
+    /// is unchanged, one request is enough.
     pub async fn read(client: &Client, names: Vec<String>) -> Result<Complete, ConfigError> {
         Complete::read_with(client, names, |set| Get::prefix(overrides_key(set, ""))).await
     }
@@ -137,8 +145,8 @@ impl Complete {
         Ok(response.succeeded && self.layers.iter().enumerate().all(has_same_overrides))
     }
 
-    /// Takes over the new items of a set that extends no other. They are complete, so the set need not be read again. Returns false for other
-    /// changes.
+    /// Applies a changed key from a watch, so that the set need not be read again. This works only for new items of a set that extends
+    /// no other. Returns `false` if the caller must read the set again.
     pub fn take_in(&mut self, changed: &KeyValue) -> bool {
         let [layer] = &mut self.layers[..] else { return false };
         // The value of a deleted key is empty, and no JSON.
@@ -153,6 +161,7 @@ impl Complete {
         true
     }
 
+    /// Merges all layers and overrides into the items that apply. A set takes precedence over the sets that it extends.
     pub fn items(&self) -> Items {
         let mut items = Items::new();
         for layer in self.layers.iter().rev() {
@@ -178,6 +187,7 @@ impl Complete {
         self.origins().of(item)
     }
 
+    /// Builds an index to look up the [origin](Complete::origin) of many items.
     pub fn origins(&self) -> Origins<'_> {
         let layers = self
             .layers
@@ -186,6 +196,7 @@ impl Complete {
         Origins(layers.collect())
     }
 
+    /// The name of the set, followed by the names of the sets that it extends.
     pub fn names(&self) -> Vec<String> {
         self.layers.iter().map(|layer| layer.set.clone()).collect()
     }

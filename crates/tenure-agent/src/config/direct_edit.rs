@@ -1,4 +1,4 @@
-//! Finds writes to the key of a set that have bypassed its history.
+//! Detects direct edits: writes to the key of a configuration set that added no version to its history, such as an `etcdctl put`.
 
 use super::{
     ConfigError, ConfigSet, Stored,
@@ -27,7 +27,9 @@ impl ConfigSet {
         };
         if let Ok(Some(items)) = &mut items {
             for item in &newest.forgotten {
-                find(items, item).iter().for_each(|path| remove(items, path));
+                if let Some(path) = find(items, item) {
+                    remove(items, &path);
+                }
             }
         }
         let is_same = items.as_ref().is_ok_and(|items| *items == newest.items);

@@ -1,5 +1,5 @@
-//! Configuration sets as files. A value is read as the file means it, or the file is refused with the line and the cause. Other programs
-//! read the same values from the files that we write.
+//! Imports and exports configuration sets as JSON, YAML, TOML, Java properties and environment files. An import never guesses: it
+//! refuses an ambiguous file, with the line and the cause. Other programs read the same values from an exported file.
 
 mod docker;
 mod env;
@@ -18,6 +18,7 @@ use super::{
     tree,
 };
 
+/// A file format in which the items of a set can be imported and exported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FileFormat {
@@ -38,10 +39,11 @@ pub enum FileFormat {
 pub struct FileError(String);
 
 impl FileFormat {
+    /// All supported formats.
     pub const ALL: &[FileFormat] =
         &[Self::Env, Self::Docker, Self::Json, Self::Yaml, Self::Toml, Self::Properties];
 
-    /// By the name of the file, such as `shop.yml`, `.env` or `.env.local`. No name stands for [`FileFormat::Docker`].
+    /// Detects the format from a file name, such as `shop.yml`, `.env` or `.env.local`. It never returns [`FileFormat::Docker`].
     pub fn of(path: &Path) -> Option<FileFormat> {
         let name = path.file_name()?.to_str()?.to_lowercase();
         let (stem, ending) = name.rsplit_once('.')?;
@@ -49,7 +51,7 @@ impl FileFormat {
         by_ending.or(stem.starts_with(".env").then_some(Self::Env))
     }
 
-    /// For a YAML file with several documents, use [`read_yaml_document`].
+    /// Parses a file into items. For a YAML file with several documents, use [`read_yaml_document`].
     pub fn read(self, bytes: &[u8]) -> Result<Items, FileError> {
         let text =
             if matches!(self, Self::Env | Self::Docker) { decode_verbatim(bytes) } else { decode(bytes) };
@@ -70,7 +72,7 @@ impl FileFormat {
         })
     }
 
-    /// Fails if the format has no way to write a name or a value.
+    /// Returns the items as the text of a file. Fails if the format cannot express a name or a value.
     pub fn write(self, items: &Items) -> Result<String, FileError> {
         let text = match self {
             Self::Env => flat::write(items, flat::variable, env::line),
@@ -143,7 +145,7 @@ pub fn as_items(variables: &Items, known: &Items) -> Items {
     FileFormat::Env.restore(variables, known)
 }
 
-/// Three of the formats. Programs may match on all its variants, so it cannot grow. Prefer [`FileFormat`].
+/// A subset of [`FileFormat`], which new code should use instead. Programs may match on all variants of this enum, so it cannot grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
     Env,
@@ -152,14 +154,17 @@ pub enum Format {
 }
 
 impl Format {
+    /// Detects the format from a file name; see [`FileFormat::of`].
     pub fn of(path: &Path) -> Option<Format> {
         FileFormat::of(path).and_then(Format::same_as)
     }
 
+    /// Parses a file into items; see [`FileFormat::read`].
     pub fn read(self, bytes: &[u8]) -> Result<Items, FileError> {
         FileFormat::from(self).read(bytes)
     }
 
+    /// Returns the items as the text of a file; see [`FileFormat::write`].
     pub fn write(self, items: &Items) -> Result<String, FileError> {
         FileFormat::from(self).write(items)
     }

@@ -1,4 +1,4 @@
-//! A version together with the user who has published it.
+//! Reads the history of a configuration set, including the logged-in user who published each version.
 
 use serde::{Deserialize, Serialize};
 use tenure_client::{ClientError, Get};

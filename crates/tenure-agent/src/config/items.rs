@@ -1,6 +1,8 @@
-//! The content of a configuration set: a JSON object, which may contain others. `log.level` is the item with this name, or `level` in the
-//! object `log`. So items have the same names in all formats and sets, whether their files are nested or not. `log` and
-//! `log.level` are two items, and a set can have both.
+//! Reads and changes *items*, the settings in a configuration set.
+//!
+//! A set is a JSON object, which may be nested. The name `log.level` means the field with exactly this name, or the field `level` of
+//! the object `log`. So items have the same names in nested and flat file formats. `log` and `log.level` are two items, and a set can
+//! have both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +10,10 @@ use serde_json::{Map, Value};
 
 use super::tree;
 
+/// The content of a configuration set: a JSON object, which may be nested.
 pub type Items = Map<String, Value>;
 
-/// The names of the objects around a value, and its own.
+/// The position of a value in nested objects: the field names from the outermost to the innermost.
 pub type Path = Vec<String>;
 
 /// All values that are not objects, in order. An empty object counts as a value.
@@ -56,6 +59,7 @@ fn find_if(items: &Items, name: &str, is_wanted: fn(&Value) -> bool) -> Option<P
     })
 }
 
+/// Returns the item or object with this dotted name, such as `log.level`.
 pub fn get<'a>(items: &'a Items, name: &str) -> Option<&'a Value> {
     let path = find(items, name)?;
     let (last, above) = path.split_last()?;
@@ -138,11 +142,15 @@ pub fn merge(items: &mut Items, more: &Items) {
 /// An item that differs between two versions.
 #[derive(Debug, Clone, PartialEq, serde::Serialize)]
 pub struct Change {
+    /// The dotted name of the item.
     pub item: String,
+    /// `None` if the item was added.
     pub old: Option<Value>,
+    /// `None` if the item was removed.
     pub new: Option<Value>,
 }
 
+/// Returns the items that were added, changed or removed, sorted by name.
 pub fn diff(old: &Items, new: &Items) -> Vec<Change> {
     // In reverse, so that the first of two items with the same name counts.
     let [old, new] = [old, new].map(|items| -> BTreeMap<_, _> {
@@ -156,12 +164,12 @@ pub fn diff(old: &Items, new: &Items) -> Vec<Change> {
     changes.filter(|change| change.old != change.new).collect()
 }
 
-/// A value as people type it. Numbers, `true`, `false`, `null` and other JSON are what they look like, and everything else is a text. A text
-/// stays one, so that a version `1.9` does not become a number.
+/// Converts text that a user has typed to a value. Valid JSON is parsed, and everything else becomes a string. If the `old` value is a
+/// string, the new one is a string too, so that a version `1.9` does not become a number.
 pub fn typed(text: &str, old: Option<&Value>) -> Value {
     match tree::from_json(text) {
         Ok(Value::String(text)) => Value::String(text),
-        // A number that would be written in another way, such as `1.10`, is probably none.
+        // A number whose spelling would change, such as `1.10`, is probably meant as a string.
         Ok(Value::Number(number)) if number.to_string() != text => Value::String(text.to_owned()),
         Ok(value) if !matches!(old, Some(Value::String(_))) => value,
         _ => Value::String(text.to_owned()),

@@ -1,4 +1,4 @@
-//! The keys of configuration sets.
+//! Builds the keys under which the cluster stores configuration sets, their versions and their overrides.
 
 /// The prefixes of all sets, versions and overrides.
 pub const PREFIXES: [&str; 3] = ["/config/", "/config-history/", "/config-overrides/"];

@@ -1,4 +1,5 @@
-//! Overrides: values that replace or create items for a limited time. Each has its own lease, which nobody renews. Its holder says who made it, and why.
+//! Sets and ends overrides: values that replace or create configuration items for a limited time. Each override has its own lease,
+//! which is never renewed. The field `holder` of the lease stores the author and the note.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The keys for which users of sets need permissions.
+//! Lists the key ranges that a role needs in order to use a configuration set.
 
 use serde_json::Value;
 use tenure_client::{Client, ClientError, Get, KeyRange};

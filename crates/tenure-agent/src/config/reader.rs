@@ -40,6 +40,7 @@ pub struct Reader {
 /// The last complete copy of a set.
 #[derive(Debug, Clone)]
 pub struct Latest {
+    /// The items that apply, including inherited items and overrides.
     pub items: Arc<Items>,
     /// The revision at which it was read. 0 if it comes from a file.
     pub revision: i64,
@@ -81,6 +82,7 @@ impl Latest {
 }
 
 impl Reader {
+    /// Returns the newest copy of the set, without sending a request.
     pub fn latest(&self) -> Latest {
         self.latest.borrow().clone()
     }
@@ -137,17 +139,17 @@ impl ConfigSet {
     }
 
     fn start_following(&self, latest: Latest, copy: Option<&Path>, is_mirror: bool) -> Reader {
-        let (tell, told) = watch::channel(latest);
+        let (sender, receiver) = watch::channel(latest);
         let mut follower = Follower {
             set: self.clone(),
             names: vec![self.name.clone()],
             watches: Vec::new(),
             copy: copy.map(Path::to_owned),
-            latest: tell,
+            latest: sender,
             is_mirror,
             confirmed_at: SystemTime::now(),
         };
-        Reader { latest: told, task: tokio::spawn(async move { follower.run().await }) }
+        Reader { latest: receiver, task: tokio::spawn(async move { follower.run().await }) }
     }
 }
 
@@ -182,7 +184,7 @@ struct Followed {
     outage: watch::Receiver<Option<String>>,
 }
 
-enum News {
+enum WatchUpdate {
     Change(KeyValue),
     Outage(String),
     Resumed,
@@ -192,7 +194,7 @@ impl Follower {
     async fn run(&mut self) {
         loop {
             if let Err(error) = self.update().await {
-                self.is_behind(error.to_string());
+                self.mark_stale(error.to_string());
                 self.watches.clear();
                 sleep(RETRY_PAUSE).await;
             }
@@ -214,7 +216,7 @@ impl Follower {
         loop {
             // Other data can have the same revisions. So a check counts only once the watches have lasted until the next one.
             self.confirmed_at = mem::replace(&mut checked_at, SystemTime::now());
-            self.tell(Latest::from(&complete)).await;
+            self.publish(Latest::from(&complete)).await;
             let client = self.set.client.clone();
             let check = async {
                 sleep(CHECK_PAUSE).await;
@@ -244,7 +246,7 @@ impl Follower {
             self.names.truncate(1);
             self.watches = self.watch(revision + 1).await?;
             self.confirmed_at = SystemTime::now();
-            self.tell(Latest::missing(revision)).await;
+            self.publish(Latest::missing(revision)).await;
             timeout(CHECK_PAUSE, self.changed_after(revision)).await.ok().transpose()?;
         }
         self.watches.clear();
@@ -252,7 +254,7 @@ impl Follower {
     }
 
     /// Saves a new version before the program sees it, so that the program never restarts with an older one.
-    async fn tell(&self, latest: Latest) {
+    async fn publish(&self, latest: Latest) {
         let old = self.latest.borrow().clone();
         let is_new = old.behind.is_some()
             || old.items != latest.items
@@ -283,10 +285,10 @@ impl Follower {
             let next = self.watches.iter_mut().map(|followed| Box::pin(followed.next()));
             let news = select_all(next).await.0?;
             match news {
-                News::Change(changed) if changed.mod_revision > revision => return Ok(Some(changed)),
-                News::Change(_) => {}
-                News::Outage(why) => self.is_behind(why),
-                News::Resumed => {
+                WatchUpdate::Change(changed) if changed.mod_revision > revision => return Ok(Some(changed)),
+                WatchUpdate::Change(_) => {}
+                WatchUpdate::Outage(why) => self.mark_stale(why),
+                WatchUpdate::Resumed => {
                     self.watches.clear();
                     return Ok(None);
                 }
@@ -294,7 +296,7 @@ impl Follower {
         }
     }
 
-    fn is_behind(&self, why: String) {
+    fn mark_stale(&self, why: String) {
         self.latest.send_if_modified(|latest| {
             let is_other = latest.behind.is_none();
             let since = latest.behind.take().map_or(self.confirmed_at, |(since, _)| since);
@@ -314,19 +316,19 @@ impl Follower {
 }
 
 impl Followed {
-    async fn next(&mut self) -> Result<News, ConfigError> {
+    async fn next(&mut self) -> Result<WatchUpdate, ConfigError> {
         loop {
             let notice = tokio::select! {
                 biased;
                 Ok(()) = self.outage.changed() => {
-                    return Ok(self.outage.borrow().clone().map_or(News::Resumed, News::Outage));
+                    return Ok(self.outage.borrow().clone().map_or(WatchUpdate::Resumed, WatchUpdate::Outage));
                 }
                 notice = self.watcher.next() => notice?,
             };
             if let Notice::Events { mut events, .. } = notice
                 && let Some(changed) = events.pop().and_then(|event| event.kv)
             {
-                return Ok(News::Change(changed));
+                return Ok(WatchUpdate::Change(changed));
             }
         }
     }

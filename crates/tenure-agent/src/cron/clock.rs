@@ -1,5 +1,6 @@
-//! What time it is for a job. There are three sources: this machine, the job's last run, and the cluster. Usually the first two agree.
-//! Otherwise the cluster decides between them, so that no single clock can stop a job or repeat its past.
+//! Decides the current time for a scheduled job. There are three sources: this machine's clock, the job's last run, and the cluster's
+//! clock. Usually the first two agree. Otherwise, the cluster decides, so that one wrong clock can neither stop a job nor repeat old
+//! runs.
 
 use std::{
     ops::RangeInclusive,
@@ -72,7 +73,7 @@ impl Clock {
                 Some(compared) => compared,
                 None => *self.compared.insert(Comparison::make(client).await?),
             };
-            // Missed times do not speak for a clock that was already found wrong.
+            // Missed runs are no reason to trust a clock again that was already found wrong.
             let end = if self.correction_ms == 0 { *expected.end() } else { i64::MAX };
             judge(local_ms() / 1000, compared.ahead_ms, &(*expected.start()..=end))
         };

@@ -1,4 +1,5 @@
-//! The value of `/cron-jobs/<job>`: the schedule, how far the job has got, and who runs it.
+//! The *entry* of a scheduled job, stored in `/cron-jobs/<job>`: its schedule, its last run, and its *runners*, the processes that
+//! compete for its runs.
 //!
 //! Runners have no keys of their own. Users of a job may write only this key and those of runs, and older programs take every key below
 //! `/cron/<job>/` for a run. These programs also drop all fields but those of [`Stored`], so runners add them again.
@@ -14,10 +15,12 @@ use tenure_client::{
 
 use super::{HISTORY_S, LATE_S_MAX, clock::SKEW_S_MAX, schedule::Schedule};
 
-/// What is stored about a job.
+/// The schedule of a job and the time of its last run, as the cluster stores them.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Stored {
+    /// The cron expression, such as `0 3 * * *`.
     pub every: String,
+    /// The time zone of the schedule, such as `Europe/Berlin`.
     pub zone: String,
     /// The last scheduled time for which it has run, or the time when it was created. Unix time in seconds.
     pub last: i64,
@@ -27,9 +30,11 @@ pub struct Stored {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Runner {
+    /// The name that the process passed to [`Job::open`](super::Job::open).
     pub host: String,
     /// The schedule that it was started with.
     pub every: String,
+    /// The time zone of its schedule.
     pub zone: String,
     /// Its lease.
     pub(super) session: String,
@@ -81,7 +86,7 @@ impl Entry {
         self.reached().saturating_sub(SKEW_S_MAX)..=next.map_or(i64::MAX, |next| next + LATE_S_MAX)
     }
 
-    /// Lets the schedule apply now, although a clock that was ahead has dated it.
+    /// Moves the start of the schedule back if a wrong clock has put it in the future.
     pub fn correct_since(&mut self, now: i64) {
         if self.since() > now {
             self.since = Some(now - LATE_S_MAX);

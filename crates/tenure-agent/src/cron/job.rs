@@ -1,4 +1,5 @@
-//! A runner of a job. It regularly compares the job's entry with what it should be, repairs it, and claims the time that is due.
+//! The runner of a scheduled job: one of the processes that compete for its runs. It regularly checks and repairs the job's key. When a
+//! run is due, it tries to create the key of that run.
 
 mod check;
 
@@ -216,7 +217,7 @@ impl Job {
             if self.missed == Missed::Run || checked.now - time <= LATE_S_MAX {
                 return Ok(Some(time));
             }
-            self.reporter.tell(JobNotice::Missed { time });
+            self.reporter.notify(JobNotice::Missed { time });
         }
         self.settled = Some(time);
         Ok(None)

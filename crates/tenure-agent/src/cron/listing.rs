@@ -18,9 +18,11 @@ use super::{
 /// A job in the list of all jobs.
 #[derive(Debug, Clone, Serialize)]
 pub struct Listed {
+    /// The name of the job.
     pub job: String,
     #[serde(flatten)]
     pub stored: Stored,
+    /// The next scheduled time, if there is one. Unix time in seconds.
     pub next: Option<i64>,
     /// `None` if it has not run in the last 7 days.
     pub last_run: Option<Listing>,

@@ -1,4 +1,4 @@
-//! What a runner reports to people while it continues.
+//! Notices about the problems and repairs of a scheduled job. They are meant for a log, and do not stop the job.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub enum JobNotice {
     Accepted,
     /// The job's key was deleted or damaged, and has been written again.
     Recreated,
-    /// The schedule of this runner has replaced this one.
+    /// This runner has replaced the job's schedule with its own. The fields have the previous schedule.
     ScheduleChanged { every: String, zone: String },
     /// Another runner has this schedule. Unless `own_applies`, this runner gets no runs.
     ScheduleDiffers { host: String, every: String, zone: String, own_applies: bool },
@@ -88,7 +88,7 @@ impl Reporter {
         Reporter { notices, outage: watch::Sender::new(None), refusal: watch::Sender::new(None) }
     }
 
-    pub fn tell(&self, notice: JobNotice) {
+    pub fn notify(&self, notice: JobNotice) {
         // Nobody has to listen.
         let _ = self.notices.send(notice);
     }
@@ -99,7 +99,7 @@ impl Reporter {
         if matches!(error, CronError::Client(error) if error.is_transient()) {
             self.outage.send_if_modified(|outage| outage.replace(why).is_none());
         } else if self.refusal.send_replace(Some(why.clone())).as_ref() != Some(&why) {
-            self.tell(JobNotice::Refused { why });
+            self.notify(JobNotice::Refused { why });
         }
     }
 
@@ -111,7 +111,7 @@ impl Reporter {
     pub fn written(&self) {
         self.answered();
         if self.refusal.send_replace(None).is_some() {
-            self.tell(JobNotice::Accepted);
+            self.notify(JobNotice::Accepted);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Removes jobs. Runners write a deleted key again, so a removal also revokes their sessions, with a reason that tells them to stop.
+//! Removes scheduled jobs. The processes that run a job would write its deleted key again. So a removal also revokes their leases, with
+//! a reason that tells them to stop.
 
 use tenure_client::{Client, ClientError, Compare, Delete, KeyRange, LeaseId, Txn};
 
@@ -18,7 +19,7 @@ pub async fn remove(client: &Client, job: &str) -> Result<(), CronError> {
     while let Some(kv) = read(client, job_key(job)).await? {
         let runners = parse::<Entry>(&kv).map(|entry| entry.runners).unwrap_or_default();
         for session in runners.iter().filter_map(|runner| runner.session.parse().ok()) {
-            dismiss(client, session).await?;
+            revoke_runner(client, session).await?;
         }
         if client.txn(delete_at(job, kv.mod_revision)).await?.succeeded {
             return Ok(());
@@ -34,14 +35,14 @@ fn delete_at(job: &str, mod_revision: i64) -> Txn {
         .then(Delete::new(KeyRange::prefix(runs_prefix(job))))
 }
 
-async fn dismiss(client: &Client, session: LeaseId) -> Result<(), ClientError> {
+async fn revoke_runner(client: &Client, session: LeaseId) -> Result<(), ClientError> {
     let revoked = client.revoke_any(&[session], REASON, |_, _| ()).await;
     // The lease may have ended, or belong to another user.
     revoked.or_else(|error| if error.is_transient() { Err(error) } else { Ok(()) })
 }
 
 /// Whether [`remove`] has ended this session. etcd keeps no reasons. There, it counts if both the session and the job's key are gone.
-pub async fn is_dismissed(client: &Client, session: LeaseId, has_key: bool) -> Result<bool, ClientError> {
+pub async fn was_job_removed(client: &Client, session: LeaseId, has_key: bool) -> Result<bool, ClientError> {
     match first_end(client, session).await {
         Ok(lease) => Ok(lease.and_then(|lease| lease.end).is_some_and(|end| end.reason == REASON)),
         Err(error) if error.needs_upgrade() => Ok(!has_key && has_ended(client, &session.to_string()).await?),

@@ -11,17 +11,21 @@ use super::{DAY_S, HISTORY_S, RETRY_PAUSE, error::CronError, keys::encode, notic
 /// What is stored about a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Record {
+    /// The time for which the run was scheduled. Unix time in seconds.
     #[serde(default)]
     pub scheduled: i64,
+    /// The name of the process that got the run.
     pub host: String,
     /// The lease of the process that runs it.
     pub(super) session: String,
     pub started_at_unix_ms: i64,
+    /// `None` until the process has recorded the end.
     pub ended_at_unix_ms: Option<i64>,
+    /// `None` until the process has recorded the end.
     pub exit_code: Option<i32>,
 }
 
-/// A run that this process has got, and no other one gets.
+/// A run that this process has claimed. No other process gets it. Do the work, and then call [`Run::end`].
 #[derive(Debug)]
 #[must_use = "no other process gets this run: do its work, and call `end`"]
 pub struct Run {

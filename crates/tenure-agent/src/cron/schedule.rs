@@ -11,6 +11,7 @@ use super::clock::local_ms;
 /// No zone is further ahead of UTC.
 const OFFSET_S_MAX: i64 = 26 * 60 * 60;
 
+/// When a job runs: a cron expression in a time zone.
 #[derive(Debug, Clone)]
 pub struct Schedule {
     cron: Cron,
@@ -19,23 +20,27 @@ pub struct Schedule {
     is_fixed: bool,
 }
 
+/// The error of [`Schedule::parse`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScheduleError {
+    /// The text is not a cron expression.
     #[error(
         "{every:?} is not a schedule: {}; use minute, hour, day, month and weekday, as in \"0 3 * * *\"",
         .why.trim_end_matches('.')
     )]
     Syntax { every: String, why: String },
+    /// The expression matches no time in the future.
     #[error("{0:?} never happens in the future; check its day, month and year")]
     Never(String),
+    /// The time zone is unknown.
     #[error("{0:?} is not a time zone; use a name such as Europe/Berlin or UTC")]
     Zone(String),
 }
 
 impl Schedule {
-    /// `every` has five fields, or six if it begins with seconds. `zone` is a name such as `Europe/Berlin`.
-    /// A schedule without a future time is refused.
+    /// Parses a schedule. `every` is a cron expression with five fields, or six if it begins with seconds. `zone` is a name such as
+    /// `Europe/Berlin`. A schedule without a future time is refused.
     pub fn parse(every: &str, zone: &str) -> Result<Schedule, ScheduleError> {
         let schedule = Schedule::read(every, zone)?;
         match schedule.next(local_ms() / 1000) {
@@ -80,10 +85,12 @@ impl Schedule {
         })
     }
 
+    /// The cron expression, such as `0 3 * * *`.
     pub fn every(&self) -> String {
         self.cron.as_str().to_owned()
     }
 
+    /// The name of the time zone, such as `Europe/Berlin`.
     pub fn zone(&self) -> String {
         self.zone.iana_name().unwrap_or("UTC").to_owned()
     }

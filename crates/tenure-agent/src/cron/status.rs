@@ -1,5 +1,5 @@
-//! Who runs a job, and which of its times were missed. Missed times are not stored, because often nobody could have written them. They are
-//! the times of the schedule that have no run.
+//! Reports which processes run a job, and which runs were missed. Missed runs are not stored, because often no process could have
+//! written them. They are computed as the scheduled times that have no run.
 
 use std::{collections::HashSet, iter};
 

@@ -1,4 +1,4 @@
-//! The clients of all members, the busiest first.
+//! Measures the load that each client puts on each member, for `tenure top`.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::view::{ClientLoad, Clients, MissingMember};
 
-/// The longest time for which members count.
+/// The longest sampling window: the time during which members count requests.
 pub const WINDOW_MAX: Duration = Duration::from_secs(60);
 
 /// The most rows that members return.
@@ -25,21 +25,22 @@ pub const LIMIT_MAX: u32 = 10_000;
 pub struct Sampler {
     client: Client,
     /// Its timeout includes the window.
-    patient_client: Client,
+    sampling_client: Client,
     connections: Connections,
     window: Duration,
 }
 
 impl Sampler {
-    /// Each sample counts the requests within the `window`.
+    /// Creates a sampler that counts requests during `window`, which is clamped to between 1 ms and [`WINDOW_MAX`].
     pub fn new(client: &Client, window: Duration) -> Sampler {
         let window = window.clamp(Duration::from_millis(1), WINDOW_MAX);
-        let patient_client =
+        let sampling_client =
             client.with_request_timeout(client.options().request_timeout.saturating_add(window));
-        Sampler { client: client.clone(), patient_client, connections: Connections::default(), window }
+        Sampler { client: client.clone(), sampling_client, connections: Connections::default(), window }
     }
 
-    /// Fails only if no member lists its clients. It needs no leader.
+    /// Takes one sample, and returns up to `limit` clients in this order. It needs no leader, and fails only if no member lists its
+    /// clients.
     pub async fn sample(&self, order: ClientOrder, limit: u32) -> Result<Clients, ClientError> {
         self.sample_within(self.window, order, limit).await
     }
@@ -65,7 +66,7 @@ impl Sampler {
             order: order.into(),
         };
         let ask = async |endpoints: Vec<String>| {
-            self.connections.to(&self.patient_client, &endpoints)?.list_clients(request).await
+            self.connections.to(&self.sampling_client, &endpoints)?.list_clients(request).await
         };
         let mut answers = join_all(endpoints.map(ask)).await;
         if answers.iter().all(Result::is_err) {

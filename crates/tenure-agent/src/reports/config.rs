@@ -1,4 +1,4 @@
-//! The overrides of a configuration set, with what their leases say.
+//! Lists the overrides (temporary values) of a configuration set. Their authors and remaining times come from their leases.
 
 use std::collections::HashMap;
 

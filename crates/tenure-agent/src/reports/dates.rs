@@ -1,4 +1,4 @@
-//! When revisions were written.
+//! Looks up the wall-clock times at which revisions were written.
 
 use tenure_client::{Client, ClientError, leases::ListRequest};
 

@@ -1,4 +1,4 @@
-//! What happened to a lease, and why. The readers may have been woken up by it.
+//! Explains to an operator why a lease has ended, or when it will end. Start with [`explain()`].
 
 mod cause;
 mod outlook;
@@ -25,6 +25,7 @@ pub use cause::Cause;
 pub use outlook::{Outlook, Place, Standing};
 pub use timeline::{Event, Holder, Moment};
 
+/// The result of [`explain()`]: the state of a lease, its history, and the cause of its end.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Explanation {
@@ -36,9 +37,11 @@ pub struct Explanation {
     /// What will happen to the lease. `None` if it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outlook: Option<Outlook>,
+    /// The events of the lease, the oldest first.
     pub timeline: Vec<Moment>,
     /// `unknown_details` in English.
     pub unknown: Vec<String>,
+    /// The facts that the cluster could not provide.
     pub unknown_details: Vec<Unknown>,
     pub lease: view::Lease,
     /// Whether its own holder revoked it. The `kind` of the cause is `revoked` either way.
@@ -215,6 +218,7 @@ impl fmt::Display for Unknown {
 }
 
 impl Name {
+    /// Takes the ID and the holder from a lease.
     pub fn of(lease: &Lease) -> Name {
         Name { id: LeaseId(lease.id).to_string(), holder: lease.holder.clone() }
     }

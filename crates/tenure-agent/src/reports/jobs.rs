@@ -1,4 +1,4 @@
-//! Scheduled jobs and their runs, with the conclusions that `cron ls` shows.
+//! Lists scheduled jobs and their runs, with the results and missed runs that `tenure cron ls` shows.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub struct Job {
     pub missed_count: usize,
     /// `None` if it has not run in the last 7 days.
     pub last_result: Option<Outcome>,
-    /// Only from [`page`], and only while the job is running.
+    /// The result of the run before the last. Only [`page`] sets it, and only while the job is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_result: Option<Outcome>,
 }
@@ -29,10 +29,11 @@ pub struct Run {
     #[serde(flatten)]
     pub listing: Listing,
     pub result: Outcome,
-    /// Until now, if it is still running. `None` if it is lost.
+    /// The duration of the run, up to now if it is still running. `None` if it is lost.
     pub took_ms: Option<u64>,
 }
 
+/// The state or result of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -96,7 +97,7 @@ pub async fn runs(client: &Client, job: &str) -> Result<Vec<Run>, CronError> {
     Ok(cron::history(client, job).await?.into_iter().map(run).collect())
 }
 
-/// Merges runs with the gaps from [`cron::status`], in the order of their scheduled times.
+/// Merges runs with the gaps from [`cron::status()`], in the order of their scheduled times.
 pub fn timeline(runs: Vec<Run>, missed: &[Gap]) -> Vec<Entry> {
     let mut entries: Vec<_> =
         runs.into_iter().map(Entry::Run).chain(missed.iter().cloned().map(Entry::Missed)).collect();
@@ -105,7 +106,7 @@ pub fn timeline(runs: Vec<Run>, missed: &[Gap]) -> Vec<Entry> {
 }
 
 impl Entry {
-    /// When the run, or the first missed one, was scheduled.
+    /// When the run, or the first missed one, was scheduled. Unix time in seconds.
     pub fn time(&self) -> i64 {
         match self {
             Entry::Run(run) => run.listing.record.scheduled,

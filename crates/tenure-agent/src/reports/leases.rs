@@ -1,4 +1,5 @@
-//! Leases from any server. If it has only etcd's API, times are whole seconds, and each lease needs a request.
+//! Reads leases from Tenure or etcd. Tenure lists them with all details in its *lease table*. With only etcd's API, times are whole
+//! seconds, and each lease needs a request.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -12,7 +13,7 @@ use super::{ReportError, explain::find};
 use crate::view;
 
 /// How many leases are read concurrently: enough to hide the network latency, and too few to load a server.
-const QUESTIONS_MAX: usize = 16;
+const CONCURRENT_READS_MAX: usize = 16;
 
 /// A lease that has not ended; see [`live`].
 #[derive(Debug, Clone)]
@@ -88,7 +89,8 @@ pub async fn in_seconds(
     client: &Client,
     ids: &[LeaseId],
 ) -> Result<Vec<LeaseTimeToLiveResponse>, ClientError> {
-    let answers = stream::iter(ids.to_vec()).map(|id| client.time_to_live(id, true)).buffered(QUESTIONS_MAX);
+    let answers =
+        stream::iter(ids.to_vec()).map(|id| client.time_to_live(id, true)).buffered(CONCURRENT_READS_MAX);
     answers
         .filter(|answer| std::future::ready(!matches!(answer, Err(ClientError::LeaseNotFound { .. }))))
         .try_collect()

@@ -1,6 +1,7 @@
 //! Lists locks, their queues and their earlier holders, and breaks locks.
 //!
-//! The lease table counts all keys below a name as one queue with one holder. The keys of the lock tell who really holds it.
+//! A *claim* is a key under the name of a lock, and is one place in its queue. The server's list of leases (the *lease table*) assumes
+//! that each queue has one holder. Shared locks and semaphores have several, so this module also reads the keys.
 
 #[cfg(feature = "serve")]
 pub(crate) mod dated;

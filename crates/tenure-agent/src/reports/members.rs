@@ -23,8 +23,8 @@ impl Around {
         Around { client: client.clone(), unasked: Vec::new() }
     }
 
-    /// If the cluster knows no endpoint of a member, the given endpoints are searched for it. If no endpoint is known at all, the given
-    /// ones are used.
+    /// Creates a client for the members in `known`. A member without a client URL is looked for among the endpoints of `client`. If no
+    /// URL is known at all, those endpoints are used.
     pub async fn of(client: &Client, known: pb::MemberListResponse) -> Result<Around, ClientError> {
         let cluster_id = known.header.map(|header| header.cluster_id);
         let (placed, mut lost): (Vec<_>, Vec<_>) =
@@ -88,7 +88,7 @@ pub async fn move_leader(
     Ok(MovedLeader::new(from, to))
 }
 
-/// Asks the leader to release the formats that members hold.
+/// Finishes an upgrade: asks the leader to switch the cluster from the previous version's data formats to the new ones.
 pub async fn finish_upgrade(client: &Client) -> Result<FinishedUpgrade, ReportError> {
     let list = client.member_list(true).await?;
     let ids: Vec<u64> = list.members.iter().map(|member| member.id).collect();
@@ -127,7 +127,7 @@ pub fn name(id: u64, name: &str) -> String {
     if name.is_empty() { format!("{id:016x}") } else { name.to_owned() }
 }
 
-/// A refusal counts as an answer.
+/// Whether the server responded, even if it returned an error.
 pub fn is_answered<T>(answer: &Result<T, ClientError>) -> bool {
     matches!(answer, Ok(_) | Err(ClientError::Server { .. }))
 }

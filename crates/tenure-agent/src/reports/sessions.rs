@@ -13,7 +13,7 @@ use crate::{
     web_session::{Content, WebSession},
 };
 
-/// Adds what the lease table says. Sessions that have just ended are left out.
+/// Adds the creation time, remaining time and lifetime from each session's lease. Sessions that have just ended are left out.
 pub async fn describe(
     client: &Client,
     sessions: Vec<WebSession>,

@@ -17,18 +17,11 @@ use crate::view::{Cluster, Disk, Endpoint, MemberStatus, Status, Stranger};
 #[non_exhaustive]
 pub enum Problem {
     /// The majority follows a leader that does not answer.
-    SilentLeader {
-        leader: String,
-    },
+    SilentLeader { leader: String },
     /// A majority answers, but has not elected a leader.
-    NoLeader {
-        voters: usize,
-        voters_reached: usize,
-    },
-    NoQuorum {
-        voters: usize,
-        voters_reached: usize,
-    },
+    NoLeader { voters: usize, voters_reached: usize },
+    /// Too few voters answer to form a quorum.
+    NoQuorum { voters: usize, voters_reached: usize },
 }
 
 /// The status of each endpoint of a client.
@@ -36,7 +29,7 @@ pub enum Problem {
 #[non_exhaustive]
 pub struct Endpoints {
     pub endpoints: Vec<Endpoint>,
-    /// Includes those that refused the request.
+    /// How many endpoints answered, including those that refused the request.
     pub answered_count: usize,
 }
 
@@ -99,11 +92,11 @@ pub(crate) async fn cluster_through(
             one.status = Some(status);
         }
     }
-    let mut cluster = Cluster { strangers, ..at_a_glance(cluster_id, members) };
+    let mut cluster = Cluster { strangers, ..summarize(cluster_id, members) };
     if leading(&cluster).is_none() {
         // Members that hang were waited for. The answers of the others are older, and there may be a new leader by now.
         ask_again(client, &mut cluster.members, cluster_id).await;
-        cluster = Cluster { strangers: cluster.strangers, ..at_a_glance(cluster_id, cluster.members) };
+        cluster = Cluster { strangers: cluster.strangers, ..summarize(cluster_id, cluster.members) };
     }
     add_details(client, connections, &mut cluster).await;
     Ok(cluster)
@@ -129,7 +122,7 @@ async fn add_details(client: &Client, connections: &Connections, cluster: &mut C
     cluster.formats_held = join_all(held).await.contains(&Some(true));
 }
 
-/// `None` if a majority follows a leader that answers.
+/// Returns why the cluster cannot serve requests, or `None` if a majority follows a leader that answers.
 pub fn problem(cluster: &Cluster) -> Option<Problem> {
     let Cluster { leader, voters, voters_reached, .. } = *cluster;
     match leader {
@@ -139,7 +132,7 @@ pub fn problem(cluster: &Cluster) -> Option<Problem> {
     }
 }
 
-/// Asks only the endpoints of the client.
+/// Returns the status of each endpoint of the client. It does not look for other members.
 pub async fn endpoints(client: &Client) -> Endpoints {
     let mut answers = client.status_of_each().await;
     let leads = |answer: &pb::StatusResponse| {
@@ -167,7 +160,7 @@ pub async fn endpoints(client: &Client) -> Endpoints {
     Endpoints { endpoints, answered_count }
 }
 
-/// `leader`, `follower`, `learner` or `no leader`.
+/// The Raft role of a member: `leader`, `follower`, `learner` or `no leader`.
 pub fn role(status: &Status) -> &'static str {
     match (status.is_leader, status.is_learner) {
         (true, _) => "leader",
@@ -235,7 +228,7 @@ fn leading(cluster: &Cluster) -> Option<&MemberStatus> {
 }
 
 /// The leader is the member that a majority of the voters follows. A partitioned member may still name an old leader.
-fn at_a_glance(cluster_id: u64, members: Vec<MemberStatus>) -> Cluster {
+fn summarize(cluster_id: u64, members: Vec<MemberStatus>) -> Cluster {
     let voters: Vec<_> = members.iter().filter(|one| !one.member.is_learner).collect();
     let follows: Vec<_> =
         voters.iter().filter_map(|one| one.status.as_ref()).map(|status| status.leader).collect();
@@ -307,7 +300,7 @@ mod tests {
     #[test]
     fn a_leader_counts_when_a_majority_of_the_voters_follows_it() {
         let voter = |id, follows| member(id, false, follows);
-        let of = |members| problem(&at_a_glance(9, members));
+        let of = |members| problem(&summarize(9, members));
         assert_eq!(of(vec![voter(1, Some(1)), voter(2, Some(1)), voter(3, None)]), None);
         assert_eq!(
             of(vec![voter(1, Some(1)), voter(2, None), voter(3, None)]),

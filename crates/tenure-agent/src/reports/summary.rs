@@ -11,20 +11,24 @@ use tenure_client::{
 
 use crate::view::{QuotaWarning, Status};
 
+/// An overview of the cluster, as one member reports it; see [`read`].
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Summary {
     /// The member that answered. `totals` can only be compared with those of the same member.
     pub member_id: String,
     pub revision: i64,
+    /// The ID of the leader, in hex.
     pub leader: String,
     /// `false` if the server has only etcd's API.
     pub is_tenure: bool,
     /// The version of etcd that the server reports.
     pub version: String,
+    /// The size of the database, in bytes.
     pub db_size: i64,
+    /// The bytes of the database that are in use.
     pub db_size_in_use: i64,
-    /// `None` if the server has no quota, or does not report it.
+    /// The storage quota, in bytes. `None` if the server has no quota, or does not report it.
     pub db_size_quota: Option<i64>,
     pub quota_warning: Option<QuotaWarning>,
     /// The names of the active alarms of all members, such as `NOSPACE`.
@@ -35,13 +39,16 @@ pub struct Summary {
     pub totals: Option<Totals>,
 }
 
+/// The number of live leases in each state.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct LiveCounts {
     pub active: u64,
+    /// Leases that become active when they get the resources that they claim.
     pub pending: u64,
+    /// Leases whose TTL has run out, and that are in their grace period.
     pub late: u64,
-    /// They wait for a lock, and also count in their states. 0 on older servers.
+    /// Leases that wait for a lock. They also count in one of the other fields. 0 on older servers.
     pub waiting: u64,
 }
 
@@ -54,7 +61,7 @@ pub struct Totals {
     pub revoked: u64,
 }
 
-/// Sends two requests. Returns `None` if the member knows no leader.
+/// Reads the summary, with two requests. Returns `None` if the member knows no leader.
 pub async fn read(client: &Client) -> Result<Option<Summary>, ClientError> {
     // No lease has the ID 0, so the server looks at none. The read is linearizable, so it fails without a quorum.
     let request = ListRequest { ids: vec![0], counts: true, ..ListRequest::default() };

@@ -1,4 +1,5 @@
-//! Tenure's own routes. They use the JSON that the commands print.
+//! The agent's own HTTP API under `/api/v1/`, as opposed to Consul's API. It returns the same JSON that the commands print. This file
+//! has what its handlers share.
 
 pub(super) mod agent;
 pub(super) mod caches;
@@ -23,10 +24,10 @@ pub(super) mod summary;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hyper::header::{ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
-use tenure_client::LeaseId;
+use tenure_client::{LeaseId, limits::TEXT_BYTES_MAX};
 
 use super::{
-    http::call::{Builder, Call, Response, TEXT_BYTES_MAX, too_long},
+    http::call::{Builder, Call, Response, too_long},
     problem::{Problem, Result},
 };
 

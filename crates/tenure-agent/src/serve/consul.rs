@@ -9,6 +9,7 @@ pub(super) mod nodes;
 mod query;
 pub(super) mod service;
 pub(super) mod session;
+pub(super) mod session_invalidation;
 pub(super) mod txn;
 mod view;
 

@@ -1,4 +1,5 @@
-//! What all requests share: the copies of the cluster's data, the registrations, and the limits.
+//! The state that all requests to the agent share: its clients, its copies of the cluster's data, its registrations, and its limits on
+//! memory and connections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,8 +12,8 @@ use tokio::{
 
 use super::{
     certificate::Certificate,
-    copies::{catalog::Catalog, changes::Changes, pulse::Pulse, removals::Removals, sets::Sets},
-    kv::Store,
+    consul_store::Store,
+    copies::{catalog::Catalog, changes::Changes, leader_poll::LeaderPoll, removals::Removals, sets::Sets},
     local::{Local, host_name},
     metrics::Metrics,
     nodes::Nodes,
@@ -45,12 +46,12 @@ const CLIENTS_WINDOW: Duration = Duration::from_secs(1);
 
 pub(super) struct Context {
     pub(super) client: Client,
-    /// For the status of the members.
-    pub(super) impatient_client: Client,
+    /// A client with a short timeout, so that a member that hangs does not delay the status of the others.
+    pub(super) status_client: Client,
     pub(super) member_connections: Connections,
     pub(super) client_sampler: Sampler,
     pub(super) lock_starts: Starts,
-    pub(super) search_turn: tokio::sync::Mutex<()>,
+    pub(super) search_mutex: tokio::sync::Mutex<()>,
     pub(super) settings: Settings,
     pub(super) tokens: Tokens,
     /// For HTTPS.
@@ -62,16 +63,16 @@ pub(super) struct Context {
     pub(super) removals: Removals,
     pub(super) local: Arc<Local>,
     pub(super) nodes: Arc<Nodes>,
-    pub(super) kv: Store,
+    pub(super) consul_store: Store,
     pub(super) sets: Sets,
     pub(super) changes: Changes,
     pub(super) sessions: WebSessions,
     /// The cache of web sessions. It starts when the first session is checked, because most agents never check one.
     pub(super) cached_sessions: OnceCell<CachedSessions>,
-    pub(super) pulse: Arc<Pulse>,
+    pub(super) leader_poll: Arc<LeaderPoll>,
     pub(super) metrics: Metrics,
     pub(super) connections: Arc<Semaphore>,
-    compute_turn: Arc<tokio::sync::Mutex<()>>,
+    compute_mutex: Arc<tokio::sync::Mutex<()>>,
     waits: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
     parsed_bytes: Arc<Semaphore>,
@@ -109,22 +110,22 @@ impl Context {
             catalog,
             removals: Removals::new(client.clone()),
             local,
-            kv: Store::new(client.with_write_ids()),
+            consul_store: Store::new(client.with_write_ids()),
             services,
             sets: Sets::new(client.clone()),
             changes: Changes::new(client.clone()),
             sessions: WebSessions::new(client.clone()),
             cached_sessions: OnceCell::new(),
-            pulse: Arc::new(Pulse::new(client.clone())),
+            leader_poll: Arc::new(LeaderPoll::new(client.clone())),
             metrics: Metrics::new(),
             connections: Arc::new(Semaphore::new(settings.connection_count_max)),
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
             parsed_bytes: Arc::new(Semaphore::new(PARSED_BYTES_MAX)),
-            impatient_client: client.with_request_timeout(STATUS_TIME_MAX),
-            compute_turn: Arc::default(),
+            status_client: client.with_request_timeout(STATUS_TIME_MAX),
+            compute_mutex: Arc::default(),
             lock_starts: Starts::default(),
-            search_turn: tokio::sync::Mutex::default(),
+            search_mutex: tokio::sync::Mutex::default(),
             member_connections: Connections::default(),
             client_sampler: Sampler::new(&client.with_request_timeout(STATUS_TIME_MAX), CLIENTS_WINDOW),
             client,
@@ -132,14 +133,15 @@ impl Context {
         })
     }
 
-    /// Runs long work on another thread, because the agent's only one also renews leases. Such jobs take turns, which limits their memory.
+    /// Runs long work on another thread, because the agent's only thread also renews leases. One job runs at a time, which limits their
+    /// memory.
     pub(super) async fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
-        let turn = Arc::clone(&self.compute_turn).lock_owned().await;
-        // The job keeps the turn, even if its caller leaves.
-        let done = tokio::task::spawn_blocking(move || (work(), turn)).await;
+        let guard = Arc::clone(&self.compute_mutex).lock_owned().await;
+        // The job keeps the mutex until it ends, even if its caller is cancelled.
+        let done = tokio::task::spawn_blocking(move || (work(), guard)).await;
         done.map(|(result, _)| result).map_err(Problem::unavailable)
     }
 

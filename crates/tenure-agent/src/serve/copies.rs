@@ -1,8 +1,9 @@
-//! What the agent knows about the cluster without asking it for each request. Watches and regular requests keep it up to date.
+//! The agent's in-memory copies of the cluster's data, from which it answers without a request to the cluster. Watches and polling keep
+//! them up to date.
 
 pub(super) mod catalog;
 pub(super) mod changes;
 pub(super) mod index;
-pub(super) mod pulse;
+pub(super) mod leader_poll;
 pub(super) mod removals;
 pub(super) mod sets;

@@ -1,4 +1,5 @@
-//! The sockets for DNS, over UDP and TCP.
+//! The agent's DNS server, through which programs find services. This file serves UDP and TCP, and `dns/answer.rs` builds the
+//! responses.
 
 mod answer;
 mod question;

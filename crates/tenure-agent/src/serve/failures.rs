@@ -1,4 +1,5 @@
-//! Shows failures of this agent's instances in its copy of the list while the cluster does not, such as during an outage.
+//! Marks this agent's failing instances as critical in its own copy of the service list, while the cluster still lists them as healthy.
+//! So its callers avoid them even during an outage of the cluster.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -7,7 +8,7 @@ use tokio::time::sleep;
 use super::{
     context::Context,
     copies::catalog::Scope,
-    local::{Own, split_id},
+    local::{OwnInstance, split_id},
 };
 
 /// The cluster gets this time to show a failure. Responses wait for the copy, and should mean that the cluster has the change.
@@ -30,19 +31,19 @@ pub(super) async fn run(agent: Arc<Context>) {
 }
 
 /// Returns the failing instances that the cluster lists as healthy. The copy shows the failures of those that are in `earlier` too.
-fn show(agent: &Context, earlier: &BTreeSet<Own>) -> BTreeSet<Own> {
+fn show(agent: &Context, earlier: &BTreeSet<OwnInstance>) -> BTreeSet<OwnInstance> {
     let mut unlisted = BTreeSet::from_iter(agent.local.failing());
     let new: Vec<_> = {
         let mut list = agent.catalog.list();
         list.retain_failures(|service, id| {
-            unlisted.contains(&Own { service: service.into(), id: id.into() })
+            unlisted.contains(&OwnInstance { service: service.into(), id: id.into() })
         });
         unlisted.retain(|own| {
             list.has_failure(&own.service, &own.id) || list.reads_healthy(&own.service, &own.id)
         });
         unlisted.intersection(earlier).filter(|own| !list.has_failure(&own.service, &own.id)).collect()
     };
-    for Own { service, id } in new {
+    for OwnInstance { service, id } in new {
         if let Some((_, checks)) = agent.local.instance(split_id(id).0) {
             agent.catalog.list().add_failure(service, id, checks);
         }

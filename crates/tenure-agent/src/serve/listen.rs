@@ -143,7 +143,8 @@ impl Listener {
                 continue;
             };
             let permit = Arc::clone(&agent.connections).try_acquire_owned();
-            let served = converse(stream, self.tls.clone(), Arc::clone(&agent), self.policy, permit.is_ok());
+            let served =
+                serve_connection(stream, self.tls.clone(), Arc::clone(&agent), self.policy, permit.is_ok());
             if let Ok(permit) = permit {
                 connections.spawn(async move { drop((served.await, permit)) });
                 continue;
@@ -157,7 +158,7 @@ impl Listener {
 }
 
 /// Returns `None` if the connection broke. That concerns only the client.
-async fn converse(
+async fn serve_connection(
     mut stream: Box<dyn Stream>,
     tls: Option<TlsAcceptor>,
     agent: Arc<Context>,

@@ -50,8 +50,8 @@ use super::{
     state_dir::StateDir,
 };
 use crate::services::{
-    Audience, CheckState, CheckStatus, Gauge, GaugeQueue, Handle, Instance, Level, Outcome, Outcomes,
-    Prepared, ServiceError, Services, Stage, Start,
+    CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, ServiceError, Services,
+    Stage, StageCell, StageQueue, StageSink, Start,
 };
 
 /// A registration is accepted after this time even if the cluster has not answered. It is then repeated in the background.
@@ -59,8 +59,8 @@ const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The number of locks that make changes to one ID take turns. IDs with the same hash share a lock.
-const TURN_COUNT: u64 = 256;
+/// The number of mutexes that serialize changes to an instance. IDs with the same hash share a mutex.
+const ID_MUTEX_COUNT: u64 = 256;
 
 pub(super) struct Local {
     pub(super) node: Node,
@@ -70,7 +70,7 @@ pub(super) struct Local {
     files: Vec<PathBuf>,
     count_max: usize,
     table: Mutex<Table>,
-    turns: Vec<sync::Mutex<()>>,
+    id_mutexes: Vec<sync::Mutex<()>>,
     hasher: RandomState,
     /// Whether the instances are stopping, which is always false. They share this channel to save memory.
     is_stopping: watch::Sender<bool>,
@@ -78,13 +78,13 @@ pub(super) struct Local {
     /// Says when [`Local::status`] may have changed for any check.
     pub(super) check_changes: watch::Sender<()>,
     former: Arc<FormerIds>,
-    gauge_queue: GaugeQueue,
-    queued_gauges: sync::Mutex<mpsc::UnboundedReceiver<Arc<Gauge>>>,
+    stage_queue: StageQueue,
+    queued_stages: sync::Mutex<mpsc::UnboundedReceiver<Arc<StageCell>>>,
 }
 
 /// An instance of this agent, under its names in the cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Own {
+pub(super) struct OwnInstance {
     pub(super) service: String,
     pub(super) id: String,
 }
@@ -96,7 +96,7 @@ impl Local {
         settings: &Settings,
         dir: StateDir,
     ) -> Result<Local, StartError> {
-        let (gauge_queue, queued_gauges) = mpsc::unbounded_channel();
+        let (stage_queue, queued_stages) = mpsc::unbounded_channel();
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
             client: client.with_write_ids(),
@@ -105,14 +105,14 @@ impl Local {
             files: settings.service_files.clone(),
             count_max: settings.instance_count_max,
             table: Mutex::default(),
-            turns: (0..TURN_COUNT).map(|_| sync::Mutex::default()).collect(),
+            id_mutexes: (0..ID_MUTEX_COUNT).map(|_| sync::Mutex::default()).collect(),
             hasher: RandomState::new(),
             is_stopping: watch::Sender::default(),
             node_checks: watch::Sender::default(),
             check_changes: watch::Sender::default(),
             former: Arc::default(),
-            gauge_queue,
-            queued_gauges: queued_gauges.into(),
+            stage_queue,
+            queued_stages: queued_stages.into(),
         })
     }
 
@@ -138,7 +138,7 @@ impl Local {
     ) -> Result<Option<Instance>> {
         let mut definition = Definition::read(Source::new(Origin::Http, object), &self.node)?;
         definition.refusal().map_or(Ok(()), Err)?;
-        let _turn = self.turn(&definition.key).await;
+        let _guard = self.lock_id(&definition.key).await;
         let mut progress = Progress::new();
         if let Some((old, earlier)) = self.current(&definition.key) {
             progress = earlier;
@@ -153,7 +153,7 @@ impl Local {
         Ok(self.add(&definition, &progress).await?.then_some(definition.instance))
     }
 
-    /// Returns whether the cluster has the instance. The caller has the turn.
+    /// Registers and saves an instance, and returns whether the cluster has it. The caller holds the guard from `lock_id`.
     async fn add(self: &Arc<Self>, definition: &Definition, progress: &Progress) -> Result<bool> {
         let key = &*definition.key;
         let is_new = !self.table().entries.contains_key(key);
@@ -176,7 +176,8 @@ impl Local {
         Ok(stage.is_registered())
     }
 
-    /// Runs a definition in the place of the current one, and waits a moment for the cluster. The caller has the turn, and saves it.
+    /// Replaces the running definition of an instance, and waits briefly for the cluster. The caller holds `lock_id`, and
+    /// saves the definition.
     async fn replace(
         self: &Arc<Self>,
         definition: &Definition,
@@ -202,59 +203,59 @@ impl Local {
             Some((service, old)) => self.leave(&service, old, Some(&definition.instance.service)).await,
             None => {}
         }
-        let gauge = self.run(&definition.key, prepared, Start { lease, is_restart, kept, ..start });
+        let stage_cell = self.run(&definition.key, prepared, Start { lease, is_restart, kept, ..start });
         if definition.key != NODE {
-            let _ = timeout(CLUSTER_WAIT_MAX, gauge.until_started()).await;
+            let _ = timeout(CLUSTER_WAIT_MAX, stage_cell.until_started()).await;
         }
-        let stage = gauge.stage();
+        let stage = stage_cell.stage();
         if let Stage::Registered { lease: granted } = stage {
             lease = Some(granted);
         }
         Ok((stage, lease))
     }
 
-    fn run(&self, key: &str, prepared: Prepared, start: Start) -> Arc<Gauge> {
-        let gauge = Gauge::new(key, self.gauge_queue.clone());
+    fn run(&self, key: &str, prepared: Prepared, start: Start) -> Arc<StageCell> {
+        let stage_cell = StageCell::new(key, self.stage_queue.clone());
         let handle = match key {
             NODE => Services::monitor(prepared, start, self.node_checks.clone()),
-            _ => self.services.start(prepared, start, Audience::Agent(Arc::clone(&gauge))),
+            _ => self.services.start(prepared, start, StageSink::Agent(Arc::clone(&stage_cell))),
         };
-        self.follow_outcomes(handle.outcomes.clone(), Arc::clone(&gauge));
-        let running = Running { handle, gauge: Arc::clone(&gauge) };
+        self.follow_outcomes(handle.outcomes.clone(), Arc::clone(&stage_cell));
+        let running = Running { handle, stage_cell: Arc::clone(&stage_cell) };
         self.table().entries.get_mut(key).expect("it was just added").task = Task::Running(running);
         self.check_changes.send_replace(());
-        gauge
+        stage_cell
     }
 
     /// Starts a task that ends with the checks, and at once if there are none.
-    fn follow_outcomes(&self, mut outcomes: Outcomes, gauge: Arc<Gauge>) {
+    fn follow_outcomes(&self, mut outcomes: Outcomes, stage_cell: Arc<StageCell>) {
         let check_changes = self.check_changes.clone();
         tokio::spawn(async move {
             while outcomes.changed().await {
                 check_changes.send_replace(());
-                gauge.enqueue();
+                stage_cell.enqueue();
             }
         });
     }
 
     /// Saves or removes the instances whose stage or results have changed.
-    pub(super) async fn follow_gauges(self: Arc<Self>) {
-        let mut queued = self.queued_gauges.lock().await;
-        while let Some(gauge) = queued.recv().await {
+    pub(super) async fn follow_stages(self: Arc<Self>) {
+        let mut queued = self.queued_stages.lock().await;
+        while let Some(stage_cell) = queued.recv().await {
             let local = Arc::clone(&self);
             tokio::spawn(async move {
-                if let Err(error) = local.react(&gauge).await {
-                    tracing::warn!(%error, id = &*gauge.key, "a registration was not saved");
+                if let Err(error) = local.react(&stage_cell).await {
+                    tracing::warn!(%error, id = &*stage_cell.key, "a registration was not saved");
                 }
             });
         }
     }
 
-    async fn react(&self, gauge: &Arc<Gauge>) -> Result<()> {
-        let id = &*gauge.key;
-        let _turn = self.turn(id).await;
-        let stage = gauge.take();
-        let is_same = |own: &Running| Arc::ptr_eq(&own.gauge, gauge);
+    async fn react(&self, stage_cell: &Arc<StageCell>) -> Result<()> {
+        let id = &*stage_cell.key;
+        let _guard = self.lock_id(id).await;
+        let stage = stage_cell.take();
+        let is_same = |own: &Running| Arc::ptr_eq(&own.stage_cell, stage_cell);
         let origin = (self.table().entries.get(id))
             .filter(|entry| entry.running().is_some_and(is_same))
             .map(|entry| entry.source.origin);
@@ -293,13 +294,13 @@ impl Local {
     }
 
     /// Returns `None` if this agent has no such instance.
-    pub(super) async fn deregister(&self, id: &str) -> Result<Option<Own>> {
+    pub(super) async fn deregister(&self, id: &str) -> Result<Option<OwnInstance>> {
         let key = self.node.key(id);
-        let _turn = self.turn(&key).await;
+        let _guard = self.lock_id(&key).await;
         self.remove(&key).await
     }
 
-    async fn remove(&self, key: &str) -> Result<Option<Own>> {
+    async fn remove(&self, key: &str) -> Result<Option<OwnInstance>> {
         let Some(own) = self.own_by_key(key) else { return Ok(None) };
         self.remember(key).await;
         self.on_disk(key, saved::remove).await?;
@@ -311,7 +312,7 @@ impl Local {
         Ok(Some(own))
     }
 
-    /// Notes for good that this agent has refused or removed an ID.
+    /// Records permanently that this agent has refused or removed an ID.
     pub(super) async fn remember(&self, id: &str) {
         let former = Arc::clone(&self.former);
         let insert = move |dir: &StateDir, key: &str| {
@@ -381,31 +382,35 @@ impl Local {
             .map_err(Problem::unavailable)
     }
 
-    pub(super) fn own(&self, id: &str) -> Option<Own> {
+    pub(super) fn own(&self, id: &str) -> Option<OwnInstance> {
         self.own_by_key(&self.node.key(id))
     }
 
-    fn own_by_key(&self, key: &str) -> Option<Own> {
+    fn own_by_key(&self, key: &str) -> Option<OwnInstance> {
         let service = self.table().entries.get(key).filter(|_| key != NODE)?.service.to_string();
-        Some(Own { service, id: self.node.stored_id(key) })
+        Some(OwnInstance { service, id: self.node.stored_id(key) })
     }
 
-    pub(super) fn all_own(&self) -> Vec<Own> {
+    pub(super) fn all_own(&self) -> Vec<OwnInstance> {
         self.keys(None).iter().filter_map(|key| self.own_by_key(key)).collect()
     }
 
     /// The instances that are critical because of their checks or those of the node.
-    pub(super) fn failing(&self) -> Vec<Own> {
+    pub(super) fn failing(&self) -> Vec<OwnInstance> {
         let has_node_failed =
             self.node_checks.borrow().iter().any(|check| check.status == CheckStatus::Critical);
         // The list shows another process for an instance that was replaced.
         let has_failed = |one: &Running| {
-            (has_node_failed || !one.handle.outcomes.are_healthy()) && one.gauge.stage() != Stage::Replaced
+            (has_node_failed || !one.handle.outcomes.are_healthy())
+                && one.stage_cell.stage() != Stage::Replaced
         };
         let table = self.table();
         let failing = table.instances().filter(|(_, entry)| entry.running().is_some_and(has_failed));
         failing
-            .map(|(key, entry)| Own { service: entry.service.to_string(), id: self.node.stored_id(key) })
+            .map(|(key, entry)| OwnInstance {
+                service: entry.service.to_string(),
+                id: self.node.stored_id(key),
+            })
             .collect()
     }
 
@@ -478,13 +483,13 @@ impl Local {
     pub(super) fn counts(&self) -> (usize, usize) {
         let table = self.table();
         let running = table.instances().filter_map(|(_, entry)| entry.running());
-        (table.instances().count(), running.filter(|one| !one.gauge.stage().is_registered()).count())
+        (table.instances().count(), running.filter(|one| !one.stage_cell.stage().is_registered()).count())
     }
 
     /// Stops all checks and renewals, and leaves the instances in the list.
     pub(super) async fn detach(&self) {
         // Changes that have begun are saved first.
-        let _turns = join_all(self.turns.iter().map(sync::Mutex::lock)).await;
+        let _guards = join_all(self.id_mutexes.iter().map(sync::Mutex::lock)).await;
         let entries = {
             let mut table = self.table();
             table.is_closed = true;
@@ -493,8 +498,9 @@ impl Local {
         join_all(entries.into_values().filter_map(|entry| entry.into_handle()).map(Handle::detach)).await;
     }
 
-    async fn turn(&self, id: &str) -> sync::MutexGuard<'_, ()> {
-        self.turns[(self.hasher.hash_one(id) % TURN_COUNT) as usize].lock().await
+    /// Waits for other changes to this instance, and blocks further ones until the guard is dropped.
+    async fn lock_id(&self, id: &str) -> sync::MutexGuard<'_, ()> {
+        self.id_mutexes[(self.hasher.hash_one(id) % ID_MUTEX_COUNT) as usize].lock().await
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

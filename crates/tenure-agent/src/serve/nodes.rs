@@ -1,4 +1,4 @@
-//! The list of nodes: the agents that run now. Each has a key on a lease of its own.
+//! Maintains the list of *nodes*, Consul's term for the running agents. Each node has a key that is attached to its own lease.
 //!
 //! An agent joins the list when a caller needs it, when its node has checks, when another agent has joined, or when there are sessions. So
 //! a cluster whose users need neither Consul's nodes nor its sessions has no such leases.
@@ -17,8 +17,8 @@ use tokio::{
 };
 
 use super::{
+    consul_store::keys::{self, NODES, SESSIONS},
     copies::catalog::Catalog,
-    kv::keys::{self, NODES, SESSIONS},
     local::Local,
     problem::{Problem, Result},
     settings::Settings,
@@ -124,7 +124,8 @@ impl Nodes {
         list.binary_search_by(|node| node.name.to_lowercase().cmp(&name)).ok().map(|at| list[at].clone())
     }
 
-    /// Whether this node is the first in the list. That one works for all. If a full store keeps all nodes out, each of them does.
+    /// Whether this node is the first in the list, which cleans up sessions for the whole cluster. If a full store keeps all nodes out
+    /// of the list, each counts as the first.
     pub(super) fn is_first(&self) -> bool {
         match (&*self.own.borrow(), self.list.borrow().first()) {
             (Some(Ok(lease)), Some(first)) => lease.0 == first.lease,

@@ -1,4 +1,5 @@
-//! Why a request fails: an HTTP status, and a sentence that says what to do.
+//! [`Problem`], the error type of the agent's handlers: an HTTP status and a message for the caller. This file maps the crate's other
+//! errors to it.
 
 use hyper::StatusCode;
 use tenure_client::{ClientError, Reason};

@@ -1,4 +1,5 @@
-//! All routes with what their callers need, and the path of a request through the checks to its handler.
+//! The table of all HTTP routes, with the permission that each needs. This file also routes a request, checks its access, and calls its
+//! handler.
 //!
 //! openapi.yaml describes the routes for users. A test compares it with this table.
 

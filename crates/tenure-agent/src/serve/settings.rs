@@ -10,35 +10,43 @@ use std::{
 };
 
 use ipnet::IpNet;
+use tenure_client::limits::TTL_MIN;
 
 use super::tokens::Role;
 
+/// The configuration of an agent. Start with [`Settings::new`], and change the fields that you need.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Contains the registrations and the tokens.
+    /// The directory in which the agent saves its registrations and tokens.
     pub state_dir: PathBuf,
+    /// The addresses for HTTP. The default is `127.0.0.1:8500`.
     pub listen: Vec<Listen>,
+    /// The address for DNS, or `None` to disable it. The default is `127.0.0.1:8600`.
     pub dns: Option<SocketAddr>,
     /// If a port is taken, a free one is used.
     pub moves_ports: bool,
     /// The files of the certificate and its key.
     pub tls: Option<(PathBuf, PathBuf)>,
+    /// Allows HTTP without TLS on addresses other than loopback.
     pub allows_plain_http: bool,
+    /// Allows DNS on an address other than loopback. DNS has no authentication, so other machines can then see all services.
     pub allows_remote_dns: bool,
     /// Callers on this machine need tokens too. Set it if the client has a login or a certificate, which callers would act with.
     pub requires_tokens: bool,
-    /// Other tokens are created in the state directory.
+    /// The files with the tokens of some roles. The agent creates the other tokens in the state directory.
     pub token_files: Vec<(Role, PathBuf)>,
     /// Names for the header `Host`, in addition to those of this machine.
     pub hosts: Vec<String>,
-    /// The default is the host name at the first start.
+    /// The name of the agent's node. The default is the host name at the first start.
     pub node: Option<String>,
     /// For instances without an address. The default is the address with which this machine connects to the cluster.
     pub address: Option<String>,
+    /// The name of the datacenter in Consul's API and in DNS. The default is `dc1`.
     pub datacenter: String,
-    /// Of the leases of instances; see [`Service`](crate::services::Service).
+    /// The TTL of each instance's lease; see [`Service`](crate::services::Service). The default is 10 s.
     pub ttl: Duration,
+    /// How long an instance is listed as late after its TTL has run out. The default is 30 s.
     pub grace: Duration,
     /// Files that declare services, or directories of such files.
     pub service_files: Vec<PathBuf>,
@@ -48,13 +56,17 @@ pub struct Settings {
     pub supervisor: Vec<OsString>,
     /// See [`Services::check_tls`](crate::services::Services::check_tls).
     pub check_tls: tenure_client::Tls,
+    /// The name of the cookie with the token of a web session. The default is `session`.
     pub session_cookie: String,
     /// How long after its end a cached session can still pass a check.
     pub session_max_stale: Duration,
+    /// The size limit of the cache of web sessions. The default is 64 MiB.
     pub session_cache_bytes_max: usize,
     /// Makes the cache of sessions strict; see [`WebSessions::cached_strictly`](crate::web_session::WebSessions::cached_strictly).
     pub strict_sessions: bool,
+    /// The maximum number of open connections. Blocking queries and streams can use four fifths of them. The default is 10,000.
     pub connection_count_max: usize,
+    /// The maximum number of instances that this agent registers. The default is 20,000.
     pub instance_count_max: usize,
     /// A deregistration names an instance of another agent only as `ID@NODE`.
     pub requires_node_names: bool,
@@ -66,14 +78,13 @@ pub struct Settings {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Listen {
-    /// Without a scheme, TLS is used if there is a certificate.
-    Tcp {
-        address: SocketAddr,
-        uses_tls: Option<bool>,
-    },
+    /// A TCP address. If `uses_tls` is `None`, TLS is used if there is a certificate.
+    Tcp { address: SocketAddr, uses_tls: Option<bool> },
+    /// The path of a Unix socket.
     Unix(PathBuf),
 }
 
+/// The error when an agent cannot start, or cannot reload its files.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -92,7 +103,7 @@ impl StartError {
 }
 
 impl Settings {
-    /// Consul's ports on the loopback address.
+    /// Returns the default settings, with Consul's ports on the loopback address: 8500 for HTTP, and 8600 for DNS.
     pub fn new(state_dir: impl Into<PathBuf>) -> Settings {
         let loopback = |port| SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
         Settings {
@@ -156,7 +167,7 @@ impl Settings {
         if !is_word(&self.session_cookie, "-_.") {
             return invalid("--session-cookie must have 1 to 63 letters, digits, dots, - or _".to_owned());
         }
-        if self.ttl < Duration::from_millis(100) || self.session_max_stale < Duration::from_millis(100) {
+        if self.ttl < TTL_MIN || self.session_max_stale < Duration::from_millis(100) {
             return invalid("--ttl and --session-max-stale must be at least 100ms".to_owned());
         }
         Ok(())

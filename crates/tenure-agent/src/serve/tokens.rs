@@ -1,4 +1,4 @@
-//! The tokens of an agent, and their files.
+//! Loads or creates the secret tokens with which HTTP callers authenticate to the agent. There is one token for each role.
 
 use std::{
     fmt, fs,
@@ -13,7 +13,7 @@ use crate::web_session::Token;
 /// Shorter tokens could be guessed, because attempts are not limited.
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// What a token is for.
+/// The permissions that one of the agent's tokens gives to an HTTP caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Role {

@@ -1,4 +1,5 @@
-//! Finds the instances that have changed. It looks only at those whose key, maintenance or lease has changed.
+//! Computes which service instances have changed, for `Follower::changes`. It compares only those whose key, maintenance or lease has
+//! changed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +19,7 @@ use super::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Change {
-    /// If it was removed, this is how it was reported the last time.
+    /// The new state of the instance, or its last reported state if it was removed.
     pub instance: Instance,
     pub is_removed: bool,
     /// The field `checks` of its value. Only the agent asks for it.

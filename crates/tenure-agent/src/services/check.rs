@@ -1,4 +1,5 @@
-//! The public types of a check. Their fields and variants cannot grow, so the crate converts them to a [`CheckSpec`], and uses only that.
+//! The simple public types for health checks. New fields or variants would break users' code, so the crate converts these types to a
+//! [`CheckSpec`], and uses only that.
 
 use std::{str::FromStr, time::Duration};
 
@@ -23,6 +24,7 @@ pub struct Check {
     pub drop_after: Option<Duration>,
 }
 
+/// How a [`Check`] tests the health of an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kind {
     /// A GET request must return a status from 200 to 299.
@@ -48,6 +50,8 @@ pub struct Target {
 }
 
 impl Check {
+    /// Creates a check that runs every 10 s, with a timeout of 5 s. Three failures make the instance critical, and one success makes it
+    /// healthy.
     pub fn new(kind: Kind) -> Check {
         Check::with(kind, Schedule::DEFAULT)
     }
@@ -56,8 +60,8 @@ impl Check {
         Check { kind, every, timeout, fail, pass, drop_after }
     }
 
-    /// `/path`, `:port/path`, `host:port/path` or a URL. For `https://`, see [`Services::check_tls`](super::Services::check_tls). A user and
-    /// a password in the URL are sent with basic authentication.
+    /// Creates an HTTP check. `target` is `/path`, `:port/path`, `host:port/path` or a URL. For `https://`, see
+    /// [`Services::check_tls`](super::Services::check_tls). A user and a password in the URL are sent with basic authentication.
     pub fn http(target: &str) -> Result<Check, CheckError> {
         Ok(Check::new(Kind::Http(pack(Destination::http(target)?))))
     }
@@ -67,17 +71,18 @@ impl Check {
         Ok(Check::new(Kind::Http(pack(Destination::https(target)?))))
     }
 
-    /// Nothing for the port of the service, `:port` or `host:port`.
+    /// Creates a TCP check. `target` is `:port`, `host:port`, or empty for the port of the service.
     pub fn tcp(target: &str) -> Result<Check, CheckError> {
         Ok(Check::new(Kind::Tcp(pack(Destination::tcp(target)?))))
     }
 
-    /// Nothing for the whole server, or the name of a gRPC service: `orders.v1.Orders`, `:port/orders.v1.Orders`. With TLS:
-    /// `https://host:port/orders.v1.Orders`.
+    /// Creates a gRPC check. `target` is empty for the whole server, or names a gRPC service: `orders.v1.Orders` or
+    /// `:port/orders.v1.Orders`. With TLS, it is `https://host:port/orders.v1.Orders`.
     pub fn grpc(target: &str) -> Result<Check, CheckError> {
         Ok(Check::new(Kind::Grpc(pack(Destination::grpc(target)?))))
     }
 
+    /// Creates a check that runs a shell command, which must exit with code 0.
     pub fn command(command: impl Into<String>) -> Check {
         Check::new(Kind::Command(command.into()))
     }

@@ -1,4 +1,5 @@
-//! One check with its status. The value of an agent's instance lists them in the field `checks`, so that all agents can show them.
+//! The stored status of one health check. An agent writes these into the field `checks` of an instance's value, so that all agents can
+//! show them.
 //!
 //! The field only explains the value's `health`, which alone decides. So readers that do not know the field lose nothing.
 

@@ -1,6 +1,7 @@
-//! Holds back the renewals of an instance that has failed, until its key says so.
+//! Blocks the lease renewals of a failing service instance while its key still says that it is healthy.
 //!
-//! An instance becomes late while its process is cut off or suspended. A renewal would then list it as healthy again.
+//! If a process is partitioned or suspended, its instance becomes *late*: its TTL runs out, and clients stop using it. A renewal would
+//! list the instance as healthy again, even if its checks have failed in the meantime.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +12,7 @@ use super::{
     health::{Checks, Verdict},
 };
 
-pub(super) struct Gate {
+pub(super) struct RenewalGate {
     /// Whether the key may say that this process is healthy.
     reads_healthy: AtomicBool,
     verdicts: watch::Receiver<Vec<Verdict>>,
@@ -19,10 +20,10 @@ pub(super) struct Gate {
     node_checks: Option<watch::Receiver<Vec<CheckState>>>,
 }
 
-impl Gate {
-    pub(super) fn new(checks: &Checks, node_checks: Option<watch::Receiver<Vec<CheckState>>>) -> Gate {
+impl RenewalGate {
+    pub(super) fn new(checks: &Checks, node_checks: Option<watch::Receiver<Vec<CheckState>>>) -> RenewalGate {
         let (verdicts, is_stopping) = (checks.verdicts.clone(), checks.is_stopping.clone());
-        Gate { reads_healthy: AtomicBool::new(false), verdicts, is_stopping, node_checks }
+        RenewalGate { reads_healthy: AtomicBool::new(false), verdicts, is_stopping, node_checks }
     }
 
     pub(super) fn set_reads_healthy(&self, reads_healthy: bool) {

@@ -1,4 +1,4 @@
-//! Runs the checks of an instance again and again, and decides whether it is healthy.
+//! Runs the health checks of a service instance periodically, and decides from consecutive results whether the instance is healthy.
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +22,7 @@ use super::{
     spec::Schedule,
 };
 
-/// The worst phase of all checks is that of the instance.
+/// The status of a check after its thresholds are applied. An instance has the worst phase of its checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Passing,
@@ -86,13 +86,13 @@ pub(super) struct Checks {
 /// The task of one check. It ends when this is dropped, so the next registration of an instance can take it over.
 #[derive(Debug)]
 pub(crate) struct CheckTask {
-    outlet: Arc<Mutex<Outlet>>,
+    sink: Arc<Mutex<VerdictSink>>,
     task: AbortHandle,
 }
 
-/// The registration that a check works for.
+/// Where a check sends its verdicts. It is replaced when a new registration takes the check over.
 #[derive(Debug)]
-struct Outlet {
+struct VerdictSink {
     verdicts: watch::Sender<Vec<Verdict>>,
     /// The position of the check in `verdicts`.
     index: usize,
@@ -127,23 +127,20 @@ impl Checks {
         });
         let (sender, verdicts) = watch::channel(first.collect());
         let tasks = checks.into_iter().enumerate().map(|(index, (schedule, probe))| {
-            let outlet = Outlet { verdicts: sender.clone(), index, since: Instant::now() };
+            let sink = VerdictSink { verdicts: sender.clone(), index, since: Instant::now() };
             // A registration gives an instance that was dropped a new start.
             if let Some(Some(kept)) = kept.get(index)
-                && let mut old = lock(&kept.outlet)
+                && let mut old = lock(&kept.sink)
                 && old.phase() != Phase::Dropped
             {
                 let verdict = old.verdicts.borrow()[old.index].clone();
                 sender.send_modify(|verdicts| verdicts[index] = verdict);
-                *old = outlet;
+                *old = sink;
                 return Arc::clone(kept);
             }
-            let (outlet, reports) = (Arc::new(Mutex::new(outlet)), reports[index].subscribe());
-            let checker = Checker { schedule, probe, reports, outlet: Arc::clone(&outlet) };
-            Arc::new(CheckTask {
-                outlet,
-                task: tokio::spawn(checker.run(is_stopping.clone())).abort_handle(),
-            })
+            let (sink, reports) = (Arc::new(Mutex::new(sink)), reports[index].subscribe());
+            let checker = Checker { schedule, probe, reports, sink: Arc::clone(&sink) };
+            Arc::new(CheckTask { sink, task: tokio::spawn(checker.run(is_stopping.clone())).abort_handle() })
         });
         Checks { verdicts, tasks: tasks.collect(), is_stopping }
     }
@@ -175,7 +172,7 @@ impl Drop for CheckTask {
     }
 }
 
-impl Outlet {
+impl VerdictSink {
     fn phase(&self) -> Phase {
         self.verdicts.borrow()[self.index].phase
     }
@@ -188,8 +185,8 @@ impl Outlet {
     }
 }
 
-fn lock(outlet: &Mutex<Outlet>) -> MutexGuard<'_, Outlet> {
-    outlet.lock().expect("nothing panics while it is locked")
+fn lock(sink: &Mutex<VerdictSink>) -> MutexGuard<'_, VerdictSink> {
+    sink.lock().expect("nothing panics while it is locked")
 }
 
 /// What a [`CheckTask`] runs.
@@ -197,7 +194,7 @@ struct Checker {
     schedule: Schedule,
     probe: Option<Probe>,
     reports: watch::Receiver<Option<Outcome>>,
-    outlet: Arc<Mutex<Outlet>>,
+    sink: Arc<Mutex<VerdictSink>>,
 }
 
 impl Checker {
@@ -205,15 +202,15 @@ impl Checker {
         while is_stopping.wait_for(|is_stopping| !is_stopping).await.is_ok() {
             tokio::select! {
                 () = self.repeat() => {}
-                Ok(()) = is_stopping.changed() => lock(&self.outlet).publish(UNCHECKED),
+                Ok(()) = is_stopping.changed() => lock(&self.sink).publish(UNCHECKED),
             }
         }
     }
 
     async fn repeat(&mut self) {
         let Schedule { every, timeout, .. } = self.schedule;
-        let phase = lock(&self.outlet).phase();
-        let mut judge = Judge { phase, ..Judge::new(&self.schedule, Instant::now()) };
+        let phase = lock(&self.sink).phase();
+        let mut counter = ThresholdCounter { phase, ..ThresholdCounter::new(&self.schedule, Instant::now()) };
         let mut pause = every.mul_f64(rand::random());
         loop {
             let outcome = match &self.probe {
@@ -221,11 +218,11 @@ impl Checker {
                 Some(probe) => time::timeout(timeout, Box::pin(probe.run())).await,
                 None => {
                     let left = timeout.saturating_sub(mem::take(&mut self.schedule.report_age));
-                    time::timeout(left.min(judge.until_dropped(Instant::now())), next(&mut self.reports))
+                    time::timeout(left.min(counter.until_dropped(Instant::now())), next(&mut self.reports))
                         .await
                 }
             };
-            self.count(&mut judge, outcome.unwrap_or_else(|_| no_result(timeout)));
+            self.count(&mut counter, outcome.unwrap_or_else(|_| no_result(timeout)));
             if self.probe.is_some() {
                 time::sleep(pause).await;
                 pause = every;
@@ -233,11 +230,11 @@ impl Checker {
         }
     }
 
-    fn count(&self, judge: &mut Judge, Outcome { level, output }: Outcome) {
-        let outlet = lock(&self.outlet);
+    fn count(&self, counter: &mut ThresholdCounter, Outcome { level, output }: Outcome) {
+        let sink = lock(&self.sink);
         // A service that has restarted and registered again gets the full time before it is dropped.
-        judge.unhealthy_since = judge.unhealthy_since.max(outlet.since);
-        outlet.publish(Verdict { phase: judge.judge(level, Instant::now()), output });
+        counter.unhealthy_since = counter.unhealthy_since.max(sink.since);
+        sink.publish(Verdict { phase: counter.record(level, Instant::now()), output });
     }
 }
 
@@ -254,8 +251,8 @@ async fn next(reports: &mut watch::Receiver<Option<Outcome>>) -> Outcome {
     pending().await
 }
 
-/// Counts results in a row.
-struct Judge {
+/// Counts consecutive results of a check, and changes its phase when they reach the threshold `fail` or `pass`.
+struct ThresholdCounter {
     fail: u32,
     pass: u32,
     drop_after: Option<Duration>,
@@ -265,10 +262,17 @@ struct Judge {
     unhealthy_since: Instant,
 }
 
-impl Judge {
-    fn new(schedule: &Schedule, now: Instant) -> Judge {
+impl ThresholdCounter {
+    fn new(schedule: &Schedule, now: Instant) -> ThresholdCounter {
         let Schedule { fail, pass, drop_after, .. } = *schedule;
-        Judge { fail, pass, drop_after, phase: Phase::Unchecked, against_count: 0, unhealthy_since: now }
+        ThresholdCounter {
+            fail,
+            pass,
+            drop_after,
+            phase: Phase::Unchecked,
+            against_count: 0,
+            unhealthy_since: now,
+        }
     }
 
     fn until_dropped(&self, now: Instant) -> Duration {
@@ -276,7 +280,7 @@ impl Judge {
         after.map_or(Duration::MAX, |after| after.saturating_sub(now.duration_since(self.unhealthy_since)))
     }
 
-    fn judge(&mut self, level: Level, now: Instant) -> Phase {
+    fn record(&mut self, level: Level, now: Instant) -> Phase {
         let (has_passed, was_healthy) = (level != Level::Critical, self.phase.is_healthy());
         self.against_count = if has_passed == was_healthy { 0 } else { self.against_count + 1 };
         let needed = if was_healthy { self.fail } else { self.pass };

@@ -1,4 +1,4 @@
-//! The keys and values of instances. Any etcd client can read and write them.
+//! Service instances, and the keys and values that store them. Any etcd client can read and write these keys.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -19,6 +19,7 @@ pub(crate) const NAME_BYTES_MAX: usize = 120;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
     pub service: String,
+    /// The ID, which is unique within the service.
     pub id: String,
     pub state: State,
     /// Why it is in maintenance, if it is.
@@ -26,9 +27,11 @@ pub struct Instance {
     pub record: Record,
 }
 
+/// The state of an instance, derived from its checks, its lease and its maintenance. Send requests only to healthy instances.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
+    /// Its checks pass, and its lease is renewed.
     Healthy,
     /// A check fails, none has passed yet, or the service is stopping.
     Critical,
@@ -45,8 +48,10 @@ pub struct Record {
     pub address: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
+    /// Labels by which clients can select instances.
     #[serde(default)]
     pub tags: Vec<String>,
+    /// Free-form metadata for clients.
     #[serde(default)]
     pub meta: BTreeMap<String, String>,
     #[serde(default)]
@@ -56,12 +61,14 @@ pub struct Record {
     pub output: String,
 }
 
+/// The combined result of an instance's checks. Unlike [`State`], it ignores the lease and maintenance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// Also that of instances without checks.
+    /// No check fails. An instance without checks is healthy too.
     #[default]
     Healthy,
+    /// A check fails, none has passed yet, or the service is stopping.
     Critical,
 }
 
@@ -108,6 +115,7 @@ pub struct NameError {
 }
 
 impl NameError {
+    /// The rule that the name breaks, such as `must not be empty`.
     pub fn why(&self) -> &'static str {
         self.why
     }

@@ -1,4 +1,5 @@
-//! The leases of instances that are not renewed any more. etcd does not have this state.
+//! Tracks which service instances have a *late* lease: its TTL has run out, but its grace period has not. Their keys do not show this,
+//! so the module watches the leases. etcd has no late leases.
 
 use std::{collections::BTreeSet, mem, pin::pin, time::Duration};
 
@@ -88,7 +89,7 @@ pub(super) async fn includes(client: &Client, id: i64) -> Result<bool, ClientErr
     Ok(rows(client, ListRequest { ids: vec![id], ..ListRequest::default() }).await?.iter().any(is_late))
 }
 
-/// News from the lease table.
+/// A result of the watch on leases.
 pub(super) enum Update {
     /// All live leases.
     All(Vec<Lease>),

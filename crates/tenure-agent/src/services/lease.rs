@@ -1,4 +1,5 @@
-//! The lease of an instance, and why it has ended.
+//! Grants, renews and revokes the lease of a service instance. When the lease ends, its reason tells the process whether the instance
+//! was deregistered or replaced.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +8,7 @@ use tenure_client::{
     leases::{Cause, Lease as Row, ListRequest, NewLease},
 };
 
-use super::{gate::Gate, instance::InstanceName};
+use super::{gate::RenewalGate, instance::InstanceName};
 
 /// The reasons for a revoke that the owner of the lease acts on.
 pub(super) const DEREGISTERED: &str = "deregistered";
@@ -125,7 +126,7 @@ impl Lease {
     }
 
     /// Lets the gate hold back its renewals. etcd's leases need none, because they are never late.
-    pub(super) fn behind(self, gate: &Arc<Gate>) -> Lease {
+    pub(super) fn behind(self, gate: &Arc<RenewalGate>) -> Lease {
         if let Lease::Grouped { lease, .. } = &self {
             let gate = Arc::clone(gate);
             lease.renew_only_if(move || gate.allows_renewal());

@@ -1,4 +1,4 @@
-//! Lists instances. A follower answers from memory, also while the cluster is unreachable.
+//! Lists service instances, once or continuously. A [`Follower`] answers from memory, even while the cluster is unreachable.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -111,7 +111,7 @@ impl Follower {
         }
     }
 
-    /// Only those to which requests can be sent.
+    /// Like [`Follower::instances`], but returns only the healthy instances.
     pub async fn healthy(&self) -> Answer<Vec<Instance>> {
         let mut answer = self.instances().await;
         answer.value.retain(|instance| instance.state == State::Healthy);

@@ -1,4 +1,5 @@
-//! Decides what a round of a registration does, without I/O. `reconcile.rs` reads the facts, and carries out the plan.
+//! Decides, without I/O, whether a registration writes its instance's key, leaves it to another process, or removes it. `reconcile.rs`
+//! works in *rounds*: each reads the key, gets a plan from here, and carries it out.
 
 #[cfg(test)]
 mod tests;
@@ -10,7 +11,7 @@ use super::{
     lease::End,
     outcome::Outcome,
     status::Stage,
-    succession::{Rival, Role},
+    takeover::{Rival, Role},
 };
 
 /// The key of the instance, as the round has read it.
@@ -26,9 +27,9 @@ pub(super) struct Found {
     pub(super) is_late: bool,
 }
 
-/// What one round leaves to the next.
+/// The state that a registration keeps between rounds.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct RoundState {
     role: Role,
     /// What was reported last.
     pub(super) stage: Stage,
@@ -66,24 +67,24 @@ pub(super) struct Entry {
     pub(super) replaces: Option<LeaseId>,
 }
 
-/// Returns what to do, and notes in `memory` what the key shows.
-pub(super) fn plan(found: &Found, memory: &mut Memory, verdict: Verdict) -> Plan {
+/// Returns what to do, and notes in `round_state` what the key shows.
+pub(super) fn plan(found: &Found, round_state: &mut RoundState, verdict: Verdict) -> Plan {
     let is_healthy = verdict.phase.is_healthy();
-    let rival = (memory.is_foreign(found)).then_some(Rival {
+    let rival = (round_state.is_foreign(found)).then_some(Rival {
         is_healthy: found.reads_healthy && !found.is_late,
         is_stand_in: found.is_stand_in,
     });
     if let Some(rival) = rival {
-        memory.role = memory.role.beside(rival);
+        round_state.role = round_state.role.beside(rival);
     }
     let step = match rival {
         _ if verdict.phase == Phase::Dropped => {
             Step::Leave { deletes_key: found.revision != 0 && rival.is_none() }
         }
-        Some(rival) if !memory.role.displaces(is_healthy, rival) => {
-            Step::StandBy(waiting(memory.role, rival))
+        Some(rival) if !round_state.role.displaces(is_healthy, rival) => {
+            Step::StandBy(waiting(round_state.role, rival))
         }
-        _ => Step::Write(entry(found, memory, verdict)),
+        _ => Step::Write(entry(found, round_state, verdict)),
     };
     Plan { step, withdraws_on_error: found.reads_healthy && !is_healthy && rival.is_none() }
 }
@@ -95,23 +96,23 @@ fn waiting(role: Role, rival: Rival) -> Stage {
     }
 }
 
-fn entry(found: &Found, memory: &mut Memory, verdict: Verdict) -> Entry {
-    let is_own = found.lease.is_some() && found.lease == memory.attached;
+fn entry(found: &Found, round_state: &mut RoundState, verdict: Verdict) -> Entry {
+    let is_own = found.lease.is_some() && found.lease == round_state.attached;
     if is_own {
         // The answer to the last write may have been lost.
-        memory.written = found.revision;
+        round_state.written = found.revision;
     }
     let damage = if found.revision == 0 { "its key was deleted" } else { "its key was overwritten" };
-    let is_stand_in = memory.role == Role::StandIn;
+    let is_stand_in = round_state.role == Role::StandIn;
     Entry {
         is_stand_in,
-        damage: (!is_own && memory.stage.is_registered()).then_some(damage),
+        damage: (!is_own && round_state.stage.is_registered()).then_some(damage),
         replaces: found.lease.filter(|_| verdict.phase.is_healthy() && !is_stand_in),
         outcome: verdict.into_outcome(),
     }
 }
 
-impl Memory {
+impl RoundState {
     /// Notes the revision of the cluster, and how the lease has ended, if it has. Returns the stage to report.
     pub(super) fn after_read(&mut self, revision: i64, end: Option<End>) -> Option<Stage> {
         let has_lost_data = revision < self.written;

@@ -1,4 +1,5 @@
-//! Keeps an instance registered. Each round reads its key and repairs it. `plan.rs` decides how, and `rounds.rs` when.
+//! The reconciliation loop that keeps a service instance registered. Each pass, called a *round*, reads the instance's key and repairs
+//! it. `plan.rs` decides what a round does, and `rounds.rs` when it runs.
 //!
 //! A write succeeds only if the key is still as it was read. After any error, the next round starts with a new read.
 
@@ -12,17 +13,17 @@ use tenure_client::{
 use tokio::sync::{Semaphore, oneshot, watch};
 
 #[cfg(feature = "serve")]
-use super::gauge::Gauge;
+use super::stage_cell::StageCell;
 use super::{
-    audit::Audit,
     check_state::{self, CheckState},
-    gate::Gate,
+    gate::RenewalGate,
     health::{CheckTask, Checks, Verdict},
     instance::{Health, InstanceName, Record},
+    key_poll::KeyPoll,
     late,
     lease::{self, DEREGISTERED, End, Lease},
     outcome::{Level, Outcome},
-    plan::{Entry, Found, Memory, Plan, Step, plan},
+    plan::{Entry, Found, Plan, RoundState, Step, plan},
     rounds::{self, Next, Rounds},
     status::{Stage, Status},
     value::Value,
@@ -32,7 +33,7 @@ use super::{
 pub(super) struct Registrar {
     pub(super) client: Client,
     pub(super) group: LeaseGroup,
-    pub(super) audit: Audit,
+    pub(super) key_poll: KeyPoll,
     pub(super) name: InstanceName,
     /// The encoded [`Value`], without the health. A process can have many instances, and this takes a fraction of the memory.
     pub(super) value: Box<[u8]>,
@@ -40,16 +41,16 @@ pub(super) struct Registrar {
     pub(super) grace: Duration,
     pub(super) protection: lease::Protection,
     pub(super) checks: Checks,
-    pub(super) gate: Arc<Gate>,
+    pub(super) gate: Arc<RenewalGate>,
     /// See [`Start`].
     pub(super) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
-    pub(super) audience: Audience,
+    pub(super) stage_sink: StageSink,
     /// The lease is also kept while the instance is not listed, because a deregistration arrives as its end.
     pub(super) lease: Option<Lease>,
     /// See [`Start`]. The lease is removed once it was resumed.
     pub(super) earlier: Option<LeaseId>,
     pub(super) is_restart: bool,
-    pub(super) memory: Memory,
+    pub(super) round_state: RoundState,
 }
 
 /// What a registration takes over from an earlier one.
@@ -71,19 +72,19 @@ pub(crate) struct Start {
     pub(crate) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
 }
 
-/// Who learns the stage of a registration.
-pub(crate) enum Audience {
+/// Where a registration reports its stage: to a user of the library, or to the agent.
+pub(crate) enum StageSink {
     Library(watch::Sender<Status>),
     #[cfg(feature = "serve")]
-    Agent(Arc<Gauge>),
+    Agent(Arc<StageCell>),
 }
 
-impl Audience {
-    fn tell(&self, stage: Stage) {
+impl StageSink {
+    fn report_stage(&self, stage: Stage) {
         match self {
-            Audience::Library(sender) => _ = sender.send_replace(stage.into()),
+            StageSink::Library(sender) => _ = sender.send_replace(stage.into()),
             #[cfg(feature = "serve")]
-            Audience::Agent(gauge) => gauge.set(stage),
+            StageSink::Agent(stage_cell) => stage_cell.set(stage),
         }
     }
 }
@@ -93,8 +94,8 @@ impl Rounds for Registrar {
         self.repair().await.unwrap_or_else(|error| {
             tracing::debug!(instance = %self.name, %error, "the registration is retried");
             let is_lease_lost = self.lease.as_ref().is_some_and(Lease::is_lost);
-            if let Some(stage) = self.memory.after_error(&error, is_lease_lost) {
-                self.tell(stage);
+            if let Some(stage) = self.round_state.after_error(&error, is_lease_lost) {
+                self.report_stage(stage);
             }
             Next::AfterPause
         })
@@ -102,7 +103,7 @@ impl Rounds for Registrar {
 
     async fn changed(&mut self, revision: Option<i64>) {
         let key = OptionFuture::from(
-            revision.map(|revision| self.audit.changed(self.name.instance_key(), revision)),
+            revision.map(|revision| self.key_poll.changed(self.name.instance_key(), revision)),
         );
         let lost = async {
             match &mut self.lease {
@@ -133,7 +134,7 @@ impl Registrar {
         };
         // A service that has ended is not checked any more.
         drop(self.checks);
-        let id = self.lease.map(|lease| lease.id()).or(self.memory.attached).or(self.earlier)?;
+        let id = self.lease.map(|lease| lease.id()).or(self.round_state.attached).or(self.earlier)?;
         let reason = match stop {
             #[cfg(feature = "serve")]
             Some(lease::Stop::Detach) => return Some(id),
@@ -152,16 +153,16 @@ impl Registrar {
         let mut key = response.kvs.pop().unwrap_or_default();
         self.fail_before_resuming(&mut key).await?;
         let end = self.end_of_lease(&key).await?;
-        if let Some(stage) = self.memory.after_read(response.header.unwrap_or_default().revision, end) {
-            self.tell(stage);
+        if let Some(stage) = self.round_state.after_read(response.header.unwrap_or_default().revision, end) {
+            self.report_stage(stage);
         }
-        if self.memory.stage == Stage::Deregistered {
+        if self.round_state.stage == Stage::Deregistered {
             return Ok(Next::Never);
         }
         let found = self.examine(&key).await?;
-        self.gate.set_reads_healthy(found.reads_healthy && !self.memory.is_foreign(&found));
+        self.gate.set_reads_healthy(found.reads_healthy && !self.round_state.is_foreign(&found));
         let verdict = self.verdict();
-        let Plan { step, withdraws_on_error } = plan(&found, &mut self.memory, verdict);
+        let Plan { step, withdraws_on_error } = plan(&found, &mut self.round_state, verdict);
         let next = match step {
             Step::Write(entry) => self.write(&key, entry).await,
             Step::StandBy(stage) => Ok(self.stand_by(stage).await),
@@ -221,7 +222,7 @@ impl Registrar {
         };
         self.earlier = None;
         match resumed {
-            Ok(lease) => (self.lease, self.memory.attached) = (Some(lease.behind(&self.gate)), Some(id)),
+            Ok(lease) => (self.lease, self.round_state.attached) = (Some(lease.behind(&self.gate)), Some(id)),
             Err(end) => return Ok((end == End::Deregistered && self.is_restart).then_some(end)),
         }
         Ok(None)
@@ -236,7 +237,7 @@ impl Registrar {
             is_stand_in,
             is_late: false,
         };
-        if found.reads_healthy && self.memory.is_foreign(&found) {
+        if found.reads_healthy && self.round_state.is_foreign(&found) {
             found.is_late = late::includes(&self.client, key.lease).await?;
         }
         Ok(found)
@@ -245,7 +246,7 @@ impl Registrar {
     async fn write(&mut self, key: &KeyValue, entry: Entry) -> Result<Next, ClientError> {
         let Entry { outcome, is_stand_in, damage, replaces } = entry;
         if let Some(damage) = damage {
-            self.tell(Stage::problem(damage));
+            self.report_stage(Stage::problem(damage));
         }
         let is_healthy = outcome.level != Level::Critical;
         let value = self.encode(outcome, is_stand_in);
@@ -255,18 +256,18 @@ impl Registrar {
             self.gate.set_reads_healthy(true);
         }
         if key.lease != lease.0 || key.value != value {
-            self.memory.attached = Some(lease);
+            self.round_state.attached = Some(lease);
             let put = Put::new(self.name.instance_key(), value).lease(lease);
             let Some(revision) = self.swap(key, put).await? else { return Ok(Next::AfterPause) };
-            self.memory.written = revision;
+            self.round_state.written = revision;
         }
         self.gate.set_reads_healthy(is_healthy);
         if let Some(earlier) = replaces.filter(|earlier| *earlier != lease) {
             lease::replace(&self.client, earlier).await;
         }
-        self.memory.after_write();
-        self.tell(Stage::Registered { lease });
-        Ok(Next::OnChange(self.memory.written))
+        self.round_state.after_write();
+        self.report_stage(Stage::Registered { lease });
+        Ok(Next::OnChange(self.round_state.written))
     }
 
     fn encode(&self, outcome: Outcome, is_stand_in: bool) -> Vec<u8> {
@@ -282,7 +283,7 @@ impl Registrar {
         if let Err(error) = self.lease().await {
             tracing::debug!(instance = %self.name, %error, "it stands by without a lease");
         }
-        self.tell(stage);
+        self.report_stage(stage);
         // The rival can become late without a change of the key.
         Next::AfterPause
     }
@@ -294,7 +295,7 @@ impl Registrar {
         if deletes_key {
             self.swap(key, Delete::key(self.name.instance_key())).await?;
         }
-        self.tell(Stage::Dropped);
+        self.report_stage(Stage::Dropped);
         Ok(Next::OnChange(key.mod_revision))
     }
 
@@ -329,10 +330,10 @@ impl Registrar {
         Ok(self.lease.insert(lease.behind(&self.gate)).id())
     }
 
-    fn tell(&mut self, stage: Stage) {
-        if self.memory.stage != stage {
-            self.memory.stage = stage.clone();
-            self.audience.tell(stage);
+    fn report_stage(&mut self, stage: Stage) {
+        if self.round_state.stage != stage {
+            self.round_state.stage = stage.clone();
+            self.stage_sink.report_stage(stage);
         }
     }
 }

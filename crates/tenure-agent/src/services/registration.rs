@@ -29,10 +29,12 @@ pub struct Registration {
 }
 
 impl Registration {
+    /// The name of the service.
     pub fn service(&self) -> &str {
         &self.handle.name.service
     }
 
+    /// The ID of the instance, also if it was chosen by default.
     pub fn id(&self) -> &str {
         self.handle.id()
     }

@@ -1,4 +1,5 @@
-//! Why instances have left the list. The cluster remembers their ended leases, so a process that starts later can tell too.
+//! Determines why service instances were removed, from their ended leases. The cluster remembers those, so this also works for removals
+//! before this process started.
 
 use tenure_client::{
     LeaseId,

@@ -1,4 +1,5 @@
-//! Decides when the next round of a registration runs. `reconcile.rs` does the rounds.
+//! Schedules the *rounds* in which `reconcile.rs` reads and repairs the key of a service instance: after each change, and with
+//! exponential backoff after errors.
 
 use std::time::Duration;
 

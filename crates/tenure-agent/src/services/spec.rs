@@ -66,14 +66,19 @@ pub(crate) struct Schedule {
     pub(crate) report_age: Duration,
 }
 
+/// The error for an invalid health check.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CheckError {
+    /// The address or URL cannot be parsed.
     #[error("invalid target {target:?}: {why}")]
     Target { target: String, why: &'static str },
+    /// Neither the check nor its service has a port.
     #[error("the check needs a port, because the service has none")]
     NoPort,
+    /// The interval, the timeout or a threshold is zero.
     #[error("a time between two checks, a timeout and thresholds must be more than 0")]
     Zero,
+    /// The instance has more than one check that waits for reports.
     #[error("a service can have only one check that waits for reports")]
     TwoReports,
 }

@@ -1,16 +1,15 @@
-//! How far a registration has got: the private [`Stage`], which can grow, and the public [`Status`], which cannot.
+//! The state of a service registration. The crate uses [`Stage`], and converts it to the public [`Status`], which cannot gain variants
+//! without breaking users' code.
 
 use tenure_client::{ClientError, LeaseId, Reason};
 
+/// The state of a registration; see [`Registration::status`](super::Registration::status).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Status {
     /// It is not in the list yet, or no longer. The error is that of the last attempt.
-    Registering {
-        error: Option<String>,
-    },
-    Registered {
-        lease: LeaseId,
-    },
+    Registering { error: Option<String> },
+    /// The instance is listed, and its key is attached to this lease. It is not necessarily healthy.
+    Registered { lease: LeaseId },
     /// Its checks have failed for too long. It is registered again when they pass.
     Dropped,
     /// Someone has deregistered it. This is final.

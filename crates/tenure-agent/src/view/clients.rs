@@ -1,8 +1,8 @@
-//! The clients of all members.
+//! The JSON output about the load that clients put on members.
 
 use serde::Serialize;
 
-/// The output of `top`.
+/// The output of `tenure top`.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Clients {
@@ -19,21 +19,23 @@ pub struct Clients {
 #[non_exhaustive]
 pub struct ClientLoad {
     pub member: String,
-    /// `null` for a Unix socket.
+    /// The address of the client. `null` for a Unix socket.
     pub address: Option<String>,
     pub user: Option<String>,
     /// The header `User-Agent`.
     pub program: String,
     pub connections: u64,
     pub requests_per_second: f64,
-    /// Refused by the rate limit.
+    /// The requests per second that the rate limit refused.
     pub limited_per_second: f64,
     pub received_bytes_per_second: f64,
     pub sent_bytes_per_second: f64,
     pub watches: u64,
+    /// The live leases that this client was the last to grant, or to start renewing, at this member.
     pub leases: u64,
 }
 
+/// A member that could not list its clients, with the reason.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct MissingMember {

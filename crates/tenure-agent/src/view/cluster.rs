@@ -1,20 +1,22 @@
-//! Members and endpoints.
+//! The JSON output about the cluster: its members, their status and their alarms.
 
 use serde::Serialize;
 use tenure_client::etcdserverpb as pb;
 
 use super::{Header, hex};
 
-/// The output of `status`.
+/// The output of `tenure status`.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Cluster {
     #[serde(serialize_with = "hex")]
     pub cluster_id: u64,
-    /// 0 if there is none, or if no majority follows it.
+    /// The ID of the leader. 0 if there is none, or if no majority follows it.
     #[serde(serialize_with = "hex")]
     pub leader: u64,
+    /// The number of members that are not learners.
     pub voters: usize,
+    /// How many of the voters answered.
     pub voters_reached: usize,
     /// The cluster keeps the formats of the previous version until `tenure upgrade finish`.
     pub formats_held: bool,
@@ -65,6 +67,7 @@ pub struct Disk {
     pub waiting_ms: u64,
 }
 
+/// An entry in the cluster's list of members.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Member {
@@ -74,6 +77,7 @@ pub struct Member {
     pub name: String,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
+    /// Whether it replicates the log without voting.
     pub is_learner: bool,
 }
 
@@ -100,21 +104,30 @@ pub struct Endpoint {
     pub error: Option<String>,
 }
 
+/// The status that a member reports about itself, through etcd's `Status` method.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Status {
     pub header: Header,
+    /// The version of etcd that the server reports.
     pub version: String,
     pub storage_version: String,
+    /// The ID of the leader that this member knows, or 0.
     #[serde(serialize_with = "hex")]
     pub leader: u64,
     pub is_leader: bool,
     pub is_learner: bool,
+    /// The index of the last log entry that it knows to be committed.
     pub raft_index: u64,
+    /// The index of the last log entry that it has applied.
     pub raft_applied_index: u64,
+    /// The size of the database, in bytes.
     pub db_size: i64,
+    /// The bytes of the database that are in use.
     pub db_size_in_use: i64,
+    /// The storage quota, in bytes. 0 if the server reports none.
     pub db_size_quota: i64,
+    /// Active alarms and other problems, as text.
     pub errors: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota_warning: Option<QuotaWarning>,
@@ -146,10 +159,12 @@ impl From<pb::StatusResponse> for Status {
 #[non_exhaustive]
 pub struct QuotaWarning {
     pub used_percent: u32,
-    /// This and the time are `null` if they are unknown.
+    /// The size of old versions of keys. `null` if it is unknown.
     pub history_bytes: Option<u64>,
+    /// The estimated time until the quota is used up. `null` if it is unknown.
     pub seconds_left: Option<u64>,
     pub message: String,
+    /// What the operator can do, in English.
     pub remedy: String,
 }
 
@@ -157,6 +172,7 @@ impl QuotaWarning {
     /// The same level as that of the server.
     const USED_PERCENT_MIN: u32 = 70;
 
+    /// Returns the warning in a member's status. If the member sent none, it is derived from the sizes once 70 % of the quota is used.
     pub fn of(status: &pb::StatusResponse) -> Option<QuotaWarning> {
         let Some(told) = status.quota_warning.clone() else { return QuotaWarning::of_sizes(status) };
         let pb::QuotaWarning { used_percent, history_bytes, seconds_left, message, remedy } = told;
@@ -179,6 +195,7 @@ impl QuotaWarning {
     }
 }
 
+/// An alarm that a member has raised.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Alarm {
@@ -194,16 +211,20 @@ impl From<pb::AlarmMember> for Alarm {
     }
 }
 
+/// The result of a leadership transfer.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct MovedLeader {
+    /// The ID of the previous leader.
     #[serde(serialize_with = "hex")]
     pub from: u64,
+    /// The ID of the new leader.
     #[serde(serialize_with = "hex")]
     pub to: u64,
 }
 
 impl MovedLeader {
+    /// Creates the result from the member IDs of the previous and the new leader.
     pub fn new(from: u64, to: u64) -> MovedLeader {
         MovedLeader { from, to }
     }

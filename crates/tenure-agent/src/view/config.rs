@@ -1,4 +1,4 @@
-//! Changes of configuration sets.
+//! The JSON output about changes to configuration sets.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -16,6 +16,7 @@ pub struct Published {
 }
 
 impl Published {
+    /// Creates the result for a set. `version` is `None` if nothing has changed.
     pub fn new(set: &str, version: Option<u64>) -> Published {
         Published { set: set.to_owned(), version }
     }
@@ -32,12 +33,13 @@ pub struct Overridden {
 }
 
 impl Overridden {
+    /// Describes an override that gives `item` this value until `lease` ends.
     pub fn new(set: &str, item: &str, value: Value, lease: LeaseId) -> Overridden {
         Overridden { set: set.to_owned(), item: item.to_owned(), value, lease: lease.to_string() }
     }
 }
 
-/// An override that applies now. What its lease says is `null` if that cannot be read, as on etcd.
+/// An override that applies now. `by` and the times are `null` if its lease cannot be read, as on etcd.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Override {
@@ -45,6 +47,7 @@ pub struct Override {
     pub overridden: Overridden,
     /// The author and the note.
     pub by: Option<String>,
+    /// The full duration of the override.
     pub ttl_ms: Option<u64>,
     pub remaining_ms: Option<u64>,
 }
@@ -81,6 +84,7 @@ pub struct Forgotten {
 }
 
 impl Forgotten {
+    /// Creates the result from the count and the revision that [`ConfigSet::forget`](crate::config::ConfigSet::forget) returns.
     pub fn new(item: &str, versions: usize, revision: i64) -> Forgotten {
         Forgotten { item: item.to_owned(), versions, revision }
     }

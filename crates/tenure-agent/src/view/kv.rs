@@ -1,10 +1,11 @@
-//! Keys, and the responses to reads and writes.
+//! The JSON output for keys: the responses to reads and writes, and the events of watches.
 
 use serde::Serialize;
 use tenure_client::{etcdserverpb as pb, mvccpb};
 
 use super::{Header, Text, lease_text};
 
+/// A key with its value and metadata.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct KeyValue {
@@ -12,9 +13,13 @@ pub struct KeyValue {
     /// `None` if only keys were requested. The same applies to the lease.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<Text>,
+    /// The revision that created the key.
     pub create_revision: i64,
+    /// The revision that last changed the key.
     pub mod_revision: i64,
+    /// The number of writes to the key, starting with 1 at its creation.
     pub version: i64,
+    /// The ID of the lease that the key is attached to, in hex.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
 }
@@ -36,17 +41,21 @@ fn key_values(kvs: Vec<mvccpb::KeyValue>) -> Vec<KeyValue> {
     kvs.into_iter().map(KeyValue::from).collect()
 }
 
+/// The response to a read of a key or a range.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Get {
     #[serde(skip_serializing_if = "Header::is_inner")]
     pub header: Header,
     pub kvs: Vec<KeyValue>,
+    /// Whether the limit has left out keys.
     pub more: bool,
+    /// The number of keys in the range, regardless of the limit.
     pub count: i64,
 }
 
 impl Get {
+    /// Converts the server's response. With `keys_only`, values are left out instead of being shown as empty.
     pub fn of(response: pb::RangeResponse, keys_only: bool) -> Get {
         let mut kvs = key_values(response.kvs);
         if keys_only {
@@ -56,19 +65,22 @@ impl Get {
     }
 }
 
+/// The response to a write of a key.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Put {
     #[serde(skip_serializing_if = "Header::is_inner")]
     pub header: Header,
-    /// The lease that was granted for the key. The TTL is in seconds.
+    /// The ID of the lease that was granted for the key, in hex.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
+    /// The TTL of that lease, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<u64>,
     /// The lease that the key was attached to before this put.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detached_from: Option<String>,
+    /// The previous version of the key, if it existed and was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prev_kv: Option<KeyValue>,
 }
@@ -85,12 +97,15 @@ impl From<pb::PutResponse> for Put {
     }
 }
 
+/// The response to a deletion of a key or a range.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Delete {
     #[serde(skip_serializing_if = "Header::is_inner")]
     pub header: Header,
+    /// The number of deleted keys.
     pub deleted: i64,
+    /// The deleted keys, if they were requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prev_kvs: Vec<KeyValue>,
 }
@@ -109,10 +124,12 @@ impl From<pb::DeleteRangeResponse> for Delete {
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Event {
+    /// `PUT` or `DELETE`.
     #[serde(rename = "type")]
     pub kind: &'static str,
     pub revision: i64,
     pub kv: KeyValue,
+    /// The previous version of the key, if it existed and was requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prev_kv: Option<KeyValue>,
 }

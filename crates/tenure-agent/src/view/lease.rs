@@ -1,4 +1,4 @@
-//! Leases and locks.
+//! The JSON output for leases and locks.
 
 use serde::Serialize;
 use tenure_client::{
@@ -16,8 +16,11 @@ use super::{Header, Text, lease_text};
 pub struct Lease {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header: Option<Header>,
+    /// The ID, as 16 hex digits.
     pub id: String,
+    /// The granted TTL, in seconds.
     pub ttl: i64,
+    /// The remaining time in seconds, or -1 if the lease has ended or never existed.
     pub left: i64,
     /// `None` if they were not requested.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,34 +34,46 @@ pub struct Lease {
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct LeaseDetails {
+    /// One of the names in [`LEASE_STATES`], or `unknown`.
     pub state: &'static str,
     pub ttl_ms: u64,
     pub left_ms: u64,
+    /// How long ago the TTL ran out, if the lease is late.
     #[serde(skip_serializing_if = "is_zero")]
     pub late_ms: u64,
+    /// How long the lease stays late after its TTL has run out, before it expires.
     #[serde(skip_serializing_if = "is_zero")]
     pub grace_ms: u64,
+    /// The lease ends this long after its grant, even if it is renewed. 0 means no limit.
     #[serde(skip_serializing_if = "is_zero")]
     pub lifetime_ms: u64,
+    /// The name that the client gave for the holder.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub holder: String,
+    /// The ID of the parent lease. This lease ends when its parent ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub parent: Option<String>,
+    /// Its places in the queues for resources, such as locks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<Claim>,
     pub key_count: u32,
     pub granted_at: String,
+    /// The address of the connection that renews it, if the answering member knows it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub renewed_from: String,
+    /// The user for whom it is reserved. Empty if it is not reserved.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reserved_for: String,
+    /// Whether details are missing because the user may not see them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hidden: bool,
+    /// `None` until the lease has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<End>,
     /// It has claims, but holds none of their resources.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub waiting: bool,
+    /// Whether renewals need the holder's secret.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub holder_only: bool,
     /// The prefix of which its holder has a strict cache.
@@ -73,10 +88,11 @@ pub struct LeaseDetails {
 #[non_exhaustive]
 pub struct Broken {
     pub resource: Text,
+    /// The fencing token with which the lease held the lock.
     pub token: i64,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// A user.
+    /// The user who broke the lock.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub by: String,
     pub at: String,
@@ -87,6 +103,7 @@ pub struct Broken {
 #[non_exhaustive]
 pub struct Lock {
     pub name: Text,
+    /// The ID of the first holder's lease, in hex.
     pub lease: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub holder: String,
@@ -106,17 +123,21 @@ pub struct Claim {
     pub key: Text,
     /// The fencing token, which is the create revision of the key.
     pub token: i64,
-    /// Of an ended lease, this is unknown.
+    /// The number of claims before this one. `None` if the lease has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ahead: Option<u32>,
 }
 
+/// When and why a lease ended.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct End {
+    /// `not_renewed`, `revoked`, `parent_ended`, `lifetime_over` or `unknown`.
     pub cause: &'static str,
+    /// The text that the client gave when it revoked the lease.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// The user who revoked the lease.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub revoked_by: String,
     pub revision: i64,
@@ -130,12 +151,14 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// As etcd's API shows it: rounded down, but never 0, because that means that the lease has expired.
+/// Converts a remaining time to seconds as etcd's API shows it: rounded down, but never to 0, which would mean that the lease has
+/// expired.
 pub fn seconds_left(left_ms: u64) -> u64 {
     (left_ms / 1000).max(1)
 }
 
 impl Lease {
+    /// Converts a lease of Tenure's API. `with_keys` says whether the names of its keys were requested.
     pub fn of(lease: leases::Lease, with_keys: bool) -> Lease {
         let left = match lease.end {
             None => seconds_left(lease.remaining_ms.min(lease.ttl_ms)).cast_signed(),
@@ -165,6 +188,7 @@ impl Lease {
         }
     }
 
+    /// Sets the header of the response that returned the lease.
     pub fn with_header(self, header: Option<ResponseHeader>) -> Lease {
         Lease { header: header.map(|header| Some(header).into()), ..self }
     }
@@ -263,6 +287,7 @@ fn cause(end: &leases::End) -> &'static str {
     }
 }
 
+/// The response to the revocation of a lease.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Revoked {
@@ -271,6 +296,7 @@ pub struct Revoked {
 }
 
 impl Revoked {
+    /// Creates the output from the header of the server's response, and the ID of the revoked lease.
     pub fn new(header: Option<ResponseHeader>, id: LeaseId) -> Revoked {
         Revoked { header: header.into(), id: id.to_string() }
     }
@@ -286,6 +312,7 @@ pub struct LeaseTree {
 }
 
 impl LeaseTree {
+    /// Creates a tree from a lease and the trees of its child leases.
     pub fn new(lease: leases::Lease, children: Vec<LeaseTree>) -> LeaseTree {
         LeaseTree { lease: Lease::of(lease, true), children }
     }
@@ -302,21 +329,24 @@ pub struct LeaseChange {
 }
 
 impl LeaseChange {
+    /// Describes the new state of a lease at this position of a watch on leases.
     pub fn new(position: u64, lease: leases::Lease) -> LeaseChange {
         LeaseChange { position, lease: Lease::of(lease, true) }
     }
 }
 
-/// Between the changes before and after this, others may be missing.
+/// A gap in a watch on leases: changes may be missing at this point.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct LostChanges {
+    /// Where a later watch can continue.
     pub position: u64,
+    /// Which changes may be missing: `all`, or `all but ends`.
     pub changes_missing: &'static str,
 }
 
 impl LostChanges {
-    /// If the history is not lost, the watch has only reconnected, and still reports all leases that have ended.
+    /// Describes a gap. Without `is_history_lost`, the watch has only reconnected, and still reports all leases that have ended.
     pub fn new(position: u64, is_history_lost: bool) -> LostChanges {
         LostChanges { position, changes_missing: if is_history_lost { "all" } else { "all but ends" } }
     }

@@ -1,4 +1,4 @@
-//! Services and their instances.
+//! The JSON output for services and their instances.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +17,22 @@ pub struct Service {
     pub maintenance: usize,
 }
 
+/// An instance of a service, with its address and state.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Instance {
     pub service: String,
     pub id: String,
+    /// `healthy`, `critical`, `late` or `maintenance`.
     pub state: &'static str,
     pub address: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
     pub tags: Vec<String>,
     pub meta: BTreeMap<String, String>,
+    /// The output of the check that last changed its health.
     pub output: String,
-    /// The reason.
+    /// The reason for its maintenance. `None` if it is not in maintenance.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub maintenance: Option<String>,
 }
@@ -43,7 +46,7 @@ impl From<services::Instance> for Instance {
     }
 }
 
-/// The name of a state, in tables, too.
+/// The name of a state in JSON and in tables.
 pub fn service_state(state: State) -> &'static str {
     match state {
         State::Healthy => "healthy",
@@ -63,6 +66,7 @@ pub struct ServiceChange {
 }
 
 impl ServiceChange {
+    /// Creates the result for an instance. `status` says what the command has done to it.
     pub fn new(service: &str, id: &str, status: &'static str) -> ServiceChange {
         ServiceChange { service: service.to_owned(), id: id.to_owned(), status }
     }

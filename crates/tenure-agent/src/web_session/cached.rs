@@ -46,7 +46,8 @@ impl CachedSessions {
         Ok(Some(session))
     }
 
-    /// Call this after a change of the session, so that the next check of this process shows the change.
+    /// Removes a session from the cache. Call this after you change the session, so that the next check in this process shows the
+    /// change.
     pub fn forget(&self, id: SessionId) {
         self.cache.forget(key(id));
     }

@@ -8,6 +8,7 @@ use serde_json::Value;
 use tenure_client::{
     ClientError, Compare, Delete, Get, LeaseId, Put, Txn,
     leases::{Granted, KeyValue as NewKey, Lease, ListRequest, NewLease},
+    limits::TTL_MS_MIN,
     mvccpb::KeyValue,
 };
 
@@ -15,9 +16,6 @@ use super::{
     Content, DATA_BYTES_MAX, IDLE_MIN, SessionId, WebSession, WebSessionError, WebSessions, in_ms, index,
     key, verbatim::rewrite,
 };
-
-/// The shortest lifetime that the server accepts.
-const LIFETIME_MIN_MS: u64 = 100;
 
 /// A session with what only the store for `tower-sessions` reads. Others keep these notes as they are.
 pub(super) struct Stored {
@@ -56,7 +54,7 @@ impl WebSessions {
         let keys = keys.into_iter().map(|(key, value)| NewKey { key, value }).collect();
         let granted =
             self.client.grant_lease(NewLease { keys, ..new_lease(idle, lifetime.map_or(0, in_ms)) }).await?;
-        self.touches.know(granted.id(), granted.deadline);
+        self.touches.record_deadline(granted.id(), granted.deadline);
         Ok(granted)
     }
 
@@ -117,7 +115,7 @@ impl WebSessions {
         // The date of a grant shows the server's clock, which may differ from that of this machine.
         let now = self.client.grant_lease(new_lease(IDLE_MIN, 0)).await?.lease.granted_at_unix_ms;
         let age_ms = u64::try_from(now - lease.granted_at_unix_ms).unwrap_or(0);
-        Ok(lease.lifetime_ms.saturating_sub(age_ms).max(LIFETIME_MIN_MS))
+        Ok(lease.lifetime_ms.saturating_sub(age_ms).max(TTL_MS_MIN))
     }
 
     pub(super) async fn lease(&self, id: LeaseId) -> Result<Option<Lease>, ClientError> {

@@ -25,6 +25,7 @@ pub struct BadToken;
 pub struct BadSessionId;
 
 impl Token {
+    /// Generates a new token. This does not create a session.
     pub fn random() -> Token {
         Token(rand::random())
     }

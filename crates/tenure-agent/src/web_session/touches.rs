@@ -120,18 +120,21 @@ impl Touches {
             };
             let mut state = self.state();
             for id in ids {
-                state.know(*id, renewed.deadline(idle));
+                state.record_deadline(*id, renewed.deadline(idle));
             }
             // Those that have ended, or whose lifetime is nearly over.
             for lease in &renewed.exceptions {
-                state.know(LeaseId(lease.id), renewed.deadline(Duration::from_millis(lease.remaining_ms)));
+                state.record_deadline(
+                    LeaseId(lease.id),
+                    renewed.deadline(Duration::from_millis(lease.remaining_ms)),
+                );
             }
         }
         Ok(())
     }
 
-    pub(super) fn know(&self, id: LeaseId, until: Deadline) {
-        self.state().know(id, until);
+    pub(super) fn record_deadline(&self, id: LeaseId, until: Deadline) {
+        self.state().record_deadline(id, until);
     }
 }
 
@@ -140,7 +143,7 @@ fn retry_pause(idle: Duration) -> Duration {
 }
 
 impl State {
-    fn know(&mut self, id: LeaseId, until: Deadline) {
+    fn record_deadline(&mut self, id: LeaseId, until: Deadline) {
         if self.known.len() >= self.known_max {
             self.known.retain(|_, until| !until.has_passed());
             self.known_max = (2 * self.known.len()).max(KNOWN_MIN);

@@ -50,6 +50,7 @@ pub struct TowerStore {
 }
 
 impl TowerStore {
+    /// Creates a store whose sessions have no maximum lifetime, and are not indexed by user.
     pub fn new(sessions: WebSessions) -> TowerStore {
         TowerStore { sessions, lifetime: None, user: None }
     }

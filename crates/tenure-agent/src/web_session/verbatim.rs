@@ -1,4 +1,5 @@
-//! Writes changed JSON with the text and the order of all that has not changed. Other languages store numbers that a `Value` would round.
+//! Rewrites the JSON of a web session, and keeps the exact text and order of its unchanged fields. Libraries in other languages store
+//! numbers that `serde_json::Value` would round.
 
 use std::collections::BTreeMap;
 

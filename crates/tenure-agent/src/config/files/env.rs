@@ -1,5 +1,5 @@
-//! `NAME=value` for shells, systemd and dotenv libraries. They differ in details, so a line is refused if its author may have meant
-//! either of two values. References to other variables are kept as they are.
+//! Reads and writes environment files (`NAME=value`) for shells, systemd and dotenv libraries. These programs differ in details, so an
+//! ambiguous line is refused. References to other variables are not expanded.
 //!
 //! The functions that read take the rest of the file, and remove from it what they have read.
 

@@ -1,4 +1,4 @@
-//! What files mean, and which are refused. The tests of the program also compare our files with the readers of other programs.
+//! Tests the import and export of configuration files. The tests of the crate `tenure` also read our files with other programs.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! What the documents and the unquoted values of a YAML file mean for a set.
+//! Reads a YAML file for a configuration set: selects one of its documents, and decides the type of each unquoted value.
 
 use serde_json::{Number, Value};
 use tenure_text::{node::Node, yaml};
@@ -58,7 +58,7 @@ fn plain(node: &Node, text: &str) -> Result<Value, String> {
     value.ok_or_else(|| node.error(format!("{text:?} cannot be stored as {tag}; remove the tag")))
 }
 
-/// Strings need no quotes in YAML. So a number that we would write in another way, such as `1.10`, is probably none.
+/// Decides the type of an unquoted value. A number whose spelling would change, such as `1.10`, stays a string.
 fn untagged(node: &Node, text: &str) -> Value {
     let is_unchanged = |number: &Number| {
         let json = number.to_string();

@@ -1,4 +1,5 @@
-//! Compares a job's entry with what it should be, repairs it, and reports what was wrong.
+//! The periodic check of a job's runner. It reads `/cron-jobs/<job>`, repairs its schedule and its list of runners, and reports
+//! problems.
 
 use std::{collections::HashSet, mem::discriminant};
 
@@ -11,7 +12,7 @@ use crate::cron::{
     error::CronError,
     keys::{job_key, parse, read, run_key},
     notice::JobNotice,
-    removal::is_dismissed,
+    removal::was_job_removed,
     run::Record,
 };
 
@@ -60,7 +61,7 @@ impl Job {
             }
             match found {
                 Some(found) => self.report_changes(found, &entry),
-                None if kv.is_some() || self.stored.is_some() => self.reporter.tell(JobNotice::Recreated),
+                None if kv.is_some() || self.stored.is_some() => self.reporter.notify(JobNotice::Recreated),
                 None => {}
             }
             self.report_problems(&entry, verdict, recorded);
@@ -74,7 +75,7 @@ impl Job {
     async fn ensure_session(&mut self, has_key: bool) -> Result<(), CronError> {
         if let Some(session) = &self.session {
             let is_lost = matches!(session.state(), SessionState::Lost(_));
-            if (is_lost || !has_key) && is_dismissed(&self.client, session.id(), has_key).await? {
+            if (is_lost || !has_key) && was_job_removed(&self.client, session.id(), has_key).await? {
                 return Err(CronError::NoJob(self.name.clone()));
             }
             if !is_lost {
@@ -123,10 +124,10 @@ impl Job {
         let is_new_run = self.stored.as_ref().is_some_and(|before| before.last != last);
         // Only older programs run times of another schedule. They leave no runners in the entry.
         if is_new_run && found.runners.is_empty() && self.schedule.last(last) != Some(last) {
-            self.reporter.tell(JobNotice::Unscheduled { time: last });
+            self.reporter.notify(JobNotice::Unscheduled { time: last });
         }
         if found.stored != entry.stored {
-            self.reporter.tell(JobNotice::ScheduleChanged { every, zone });
+            self.reporter.notify(JobNotice::ScheduleChanged { every, zone });
         }
     }
 
@@ -153,7 +154,7 @@ impl Job {
                 _ => discriminant(known) == discriminant(problem),
             };
             if !self.problems.iter().any(is_known) {
-                self.reporter.tell(problem.clone());
+                self.reporter.notify(problem.clone());
             }
         }
         self.problems = problems;

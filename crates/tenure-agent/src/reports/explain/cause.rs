@@ -1,4 +1,4 @@
-//! Why a lease ended.
+//! Determines why a lease has ended, and describes the cause in English.
 
 use std::fmt;
 
@@ -16,49 +16,31 @@ use super::{Name, renewals::was_never_renewed, time};
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Cause {
-    /// `by` is a user. It is `None` if the client had not logged in.
-    Revoked {
-        by: Option<String>,
-        reason: Option<String>,
-    },
+    /// A client revoked the lease. `by` is its user, or `None` if it had not logged in.
+    Revoked { by: Option<String>, reason: Option<String> },
     /// The user may not see who revoked it, or why.
     RevokedHidden,
-    LifetimeOver {
-        lifetime_ms: u64,
-    },
+    /// The lease reached its maximum lifetime, which renewals do not extend.
+    LifetimeOver { lifetime_ms: u64 },
     /// The lease ended with its parent, and it is unknown why the parent ended. `parent` is `None` if the user may not see it.
-    ParentEnded {
-        parent: Option<String>,
-    },
+    ParentEnded { parent: Option<String> },
     /// The lease ended with `above`, which is its parent or a lease further up. `cause` is why that lease ended.
-    EndedAbove {
-        above: Name,
-        is_parent: bool,
-        cause: Box<Cause>,
-    },
+    EndedAbove { above: Name, is_parent: bool, cause: Box<Cause> },
     /// The lease ended with another one that the user may not see, and that the user `by` revoked.
-    RevokedAbove {
-        by: String,
-    },
-    RenewalsRefused {
-        why: String,
-    },
-    NeverRenewed {
-        ttl_ms: u64,
-        grace_ms: u64,
-        leader_changed: bool,
-    },
-    /// The last renewal is unknown. Maybe there was none.
+    RevokedAbove { by: String },
+    /// The lease expired, because the cluster refused its renewals.
+    RenewalsRefused { why: String },
+    /// The lease expired without a single renewal.
+    NeverRenewed { ttl_ms: u64, grace_ms: u64, leader_changed: bool },
+    /// The lease expired. It is unknown whether and when it was renewed.
     NotRenewed,
-    /// `connected` tells whether the client was still connected at the end, if that is known.
-    RenewalsStopped {
-        connected: Option<bool>,
-        leader_changed: bool,
-    },
+    /// The lease expired after its renewals stopped. `connected` tells whether the client was still connected then, if that is known.
+    RenewalsStopped { connected: Option<bool>, leader_changed: bool },
 }
 
 impl Cause {
-    /// What an ended lease itself says. `connection` is the last one that renewed it.
+    /// Determines the cause from the record of an ended lease, without looking at its parent. `connection` is the last one that renewed
+    /// it.
     pub fn of(lease: &Lease, connection: Option<&Connection>) -> Cause {
         let end = lease.end.clone().unwrap_or_default();
         let leader_changed = end.new_leader_ms_before > 0;
@@ -87,7 +69,8 @@ impl Cause {
         }
     }
 
-    /// Like its text, but tells a release from a revocation. `first` is the lease that ended first: this one, or the one above it.
+    /// Describes the cause like `Display`, but distinguishes a release by the holder from a revocation. `first` is the lease that ended
+    /// first: this one, or the ancestor that ended it.
     pub fn words(&self, first: &Lease) -> String {
         let is_released = first.end.as_ref().is_some_and(|end| end.released);
         match self {

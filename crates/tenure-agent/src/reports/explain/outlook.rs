@@ -20,29 +20,25 @@ pub struct Outlook {
     /// The parent of a lease without a TTL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ends_with: Option<String>,
-    /// Unless it is renewed. For a late lease, this is the rest of its grace period.
+    /// The time until the lease expires, unless it is renewed. For a late lease, this is the rest of its grace period.
     pub expires_in_ms: u64,
 }
 
+/// The state of a lease that has not ended. A *claim* is its place in the queue for a resource, such as a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Standing {
     /// The lease has no claims, or the user may not see them.
     Alive,
-    Late {
-        late_ms: u64,
-    },
+    /// The TTL ran out `late_ms` ago, and the lease is in its grace period.
+    Late { late_ms: u64 },
     /// The lease was waiting, but the key of its claim was deleted.
     LostPlace,
     /// The lease is pending until it gets these resources.
-    Waiting {
-        resources: Vec<Text>,
-    },
+    Waiting { resources: Vec<Text> },
     /// The lease is active, and holds resources or queues for them. A lease of a lock is active even while it waits.
-    Claiming {
-        places: Vec<Place>,
-    },
+    Claiming { places: Vec<Place> },
 }
 
 /// A place in the queue for a resource. Nobody is ahead of the holder.
@@ -50,6 +46,7 @@ pub enum Standing {
 #[non_exhaustive]
 pub struct Place {
     pub resource: Text,
+    /// The number of claims before this one.
     pub ahead: u32,
 }
 

@@ -12,9 +12,11 @@ use tenure_text::{escape::shown, show::date};
 use super::{Name, renewals::was_never_renewed, time};
 use crate::view::{Text, lease_state};
 
+/// An event in the timeline of a lease, with its time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Moment {
+    /// The date and time of the event.
     pub at: String,
     /// `details` in English.
     pub event: String,
@@ -22,49 +24,31 @@ pub struct Moment {
     pub details: Event,
 }
 
+/// Something that happened to a lease, or to a resource that it claimed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Event {
-    /// Times that are not set are 0.
-    Granted {
-        ttl_ms: u64,
-        grace_ms: u64,
-        lifetime_ms: u64,
-        parent: Option<String>,
-    },
+    /// The lease was granted. Durations that were not set are 0.
+    Granted { ttl_ms: u64, grace_ms: u64, lifetime_ms: u64, parent: Option<String> },
+    /// The lease was renewed for the last time.
     LastRenewal,
+    /// Another member became the leader.
     NewLeader,
-    ConnectionClosed {
-        address: String,
-    },
+    /// The client's connection from this address was closed.
+    ConnectionClosed { address: String },
     /// The client was still connected when the lease ended.
-    ConnectionOpen {
-        address: String,
-    },
-    /// `state` is `expired` or `revoked`. The keys were deleted.
-    Ended {
-        state: &'static str,
-        key_count: u32,
-    },
-    BecameFree {
-        resource: Text,
-    },
-    Passed {
-        resource: Text,
-        to: Holder,
-    },
+    ConnectionOpen { address: String },
+    /// The lease ended, and its keys were deleted. `state` is `expired` or `revoked`.
+    Ended { state: &'static str, key_count: u32 },
+    /// The resource had no holder after the lease ended.
+    BecameFree { resource: Text },
+    /// The resource passed to the next holder in its queue.
+    Passed { resource: Text, to: Holder },
     /// The lease had only waited for this resource.
-    StillHeld {
-        resource: Text,
-        by: Holder,
-    },
+    StillHeld { resource: Text, by: Holder },
     /// A lock was taken from the lease. `by` is a user.
-    Broken {
-        resource: Text,
-        by: Option<String>,
-        reason: Option<String>,
-    },
+    Broken { resource: Text, by: Option<String>, reason: Option<String> },
 }
 
 impl Event {
@@ -140,7 +124,10 @@ impl fmt::Display for Event {
                         write!(f, ", a {name} of {}", time(ms))?;
                     }
                 }
-                parent.iter().try_for_each(|parent| write!(f, ", as a child of lease {parent}"))
+                if let Some(parent) = parent {
+                    write!(f, ", as a child of lease {parent}")?;
+                }
+                Ok(())
             }
             Event::LastRenewal => f.write_str("renewed for the last time"),
             Event::NewLeader => f.write_str("a new leader took over"),
@@ -158,7 +145,9 @@ impl fmt::Display for Event {
             Event::StillHeld { resource, by } => write!(f, "{resource} was still held by {by}"),
             Event::Broken { resource, by, reason } => {
                 write!(f, "{resource} was broken")?;
-                by.iter().try_for_each(|user| write!(f, " by user {}", shown(user.as_bytes())))?;
+                if let Some(user) = by {
+                    write!(f, " by user {}", shown(user.as_bytes()))?;
+                }
                 match reason {
                     Some(reason) => write!(f, " with the reason \"{}\"", shown(reason.as_bytes())),
                     None => f.write_str(" without a reason"),

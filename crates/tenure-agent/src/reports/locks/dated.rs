@@ -1,4 +1,4 @@
-//! Adds to a page of locks since when they are held.
+//! Adds to each lock in a list the time at which its holder acquired it. It caches the revisions, because finding them takes requests.
 
 use std::{
     collections::HashMap,

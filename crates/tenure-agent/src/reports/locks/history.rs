@@ -1,4 +1,4 @@
-//! The recent holders of a lock.
+//! Finds the recent holders of a lock. A *turn* is the period for which one of them held it.
 //!
 //! Sessions release locks without ending their leases. So the holders come from the history of the keys: the queue at an earlier revision,
 //! and the events since then. The lease table adds names, dates, and the reasons why turns ended.
@@ -35,14 +35,18 @@ const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Turn {
+    /// The fencing token of the holder.
     pub token: i64,
+    /// The ID of the holder's lease, in hex.
     pub lease: String,
+    /// The holder's name. Empty if it is unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub holder: String,
+    /// The revision at which the holder acquired the lock.
     pub from_revision: i64,
     /// `false` if the history does not show how long the claim waited. `from_revision` is then the token, which is a lower bound.
     pub from_is_exact: bool,
-    /// `None` while it holds the lock.
+    /// The revision at which the turn ended. `None` while the claim holds the lock.
     pub until_revision: Option<i64>,
     /// When the turn began. Without the [date](dates::of) of its revision, it is known only if a lease ended then.
     pub from: Option<String>,

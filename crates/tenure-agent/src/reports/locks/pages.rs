@@ -1,4 +1,4 @@
-//! Pages of the list of locks, and of one queue. They cost about as much as their rows, also with very many locks or waiters.
+//! Reads the list of locks, or the queue of one lock, page by page. So a caller need not load all locks or waiters at once.
 
 use std::collections::HashMap;
 
@@ -71,18 +71,20 @@ async fn held(client: &Client, queues: Vec<Queue>, revision: i64) -> Result<Vec<
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Place {
+    /// The fencing token, which is the create revision of the claim's key.
     pub token: i64,
     pub lease: i64,
-    /// 0 for all holders.
+    /// The number of claims before this one. 0 for all holders.
     pub ahead: u32,
 }
 
 impl Place {
+    /// Encodes the place as a cursor for paging, which [`Place::from_bytes`] reads.
     pub fn to_bytes(self) -> Vec<u8> {
         [self.token, self.lease, self.ahead.into()].into_iter().flat_map(i64::to_be_bytes).collect()
     }
 
-    /// No bytes stand for the start of the queue.
+    /// Decodes a cursor from [`Place::to_bytes`]. Empty input means the start of the queue. Returns `None` for an invalid cursor.
     pub fn from_bytes(bytes: &[u8]) -> Option<Place> {
         let ([token, lease, ahead], []) = bytes.as_chunks() else {
             return bytes.is_empty().then(Place::default);

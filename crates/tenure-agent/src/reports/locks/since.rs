@@ -1,4 +1,5 @@
-//! Since when a lock is held. Its token shows only when the holder began to wait, so this searches the earlier revisions of its queue.
+//! Finds the revision at which a holder acquired its lock. The fencing token shows only when the holder began to wait, so this searches
+//! earlier revisions of the queue.
 
 use bytes::Bytes;
 use tenure_client::{Client, ClientError, Get};

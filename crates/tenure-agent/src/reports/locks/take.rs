@@ -1,15 +1,13 @@
-//! Breaks a lock. It deletes only claims, because a holder may use its lease for other things.
+//! Breaks a lock: takes it from its holders by deleting their keys from its queue. Their leases stay, because a holder may use its
+//! lease for other things.
 
 use std::str::FromStr;
 
 use bytes::Bytes;
-use tenure_client::{Client, ClientError, LeaseId, leases::Lease};
+use tenure_client::{Client, ClientError, LeaseId, leases::Lease, limits::TEXT_BYTES_MAX};
 
 use super::{read_queue, without_holder};
 use crate::reports::ReportError;
-
-/// The same limit as for the reason of a revoke.
-const REASON_BYTES_MAX: usize = 256;
 
 /// The holders that lose a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,6 +15,7 @@ const REASON_BYTES_MAX: usize = 256;
 pub enum Target {
     /// The holder with this fencing token. Use the token that the user saw: if the holder has changed since, nothing happens.
     Token(i64),
+    /// The holder that joined the queue first.
     Oldest,
     /// All current holders of a shared lock or a semaphore.
     All,
@@ -26,8 +25,9 @@ pub enum Target {
 #[derive(Debug, Clone, Default)]
 pub struct Reason(String);
 
+/// The error for a [`Reason`] that is longer than 256 bytes.
 #[derive(Debug, thiserror::Error)]
-#[error("must be at most {REASON_BYTES_MAX} bytes")]
+#[error("must be at most {TEXT_BYTES_MAX} bytes")]
 #[non_exhaustive]
 pub struct ReasonTooLong;
 
@@ -35,14 +35,15 @@ impl FromStr for Reason {
     type Err = ReasonTooLong;
 
     fn from_str(text: &str) -> Result<Reason, ReasonTooLong> {
-        if text.len() > REASON_BYTES_MAX { Err(ReasonTooLong) } else { Ok(Reason(text.to_owned())) }
+        if text.len() > TEXT_BYTES_MAX { Err(ReasonTooLong) } else { Ok(Reason(text.to_owned())) }
     }
 }
 
+/// The result of [`break_lock`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Broken {
-    /// At least one, the oldest first.
+    /// The holders that lost the lock, the oldest first. There is at least one.
     pub taken: Vec<Taken>,
     /// The holders that were not the target.
     pub spared_count: usize,
@@ -52,7 +53,7 @@ pub struct Broken {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Taken {
-    /// As it was before.
+    /// The holder's lease, as it was before the lock was broken.
     pub lease: Lease,
     /// Why the holder does not get the reason: the store is full, or a permission is missing.
     pub reason_error: Option<ClientError>,

@@ -1,4 +1,4 @@
-//! The agent about itself: its health, its metrics and its routes.
+//! The HTTP routes about the agent itself: its health, its metrics and the description of its API.
 
 use hyper::StatusCode;
 use serde_json::json;
@@ -48,7 +48,7 @@ pub(in crate::serve) async fn livez(_: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
     // Details would name the endpoints, and the caller needs no token.
-    let error = if call.agent.pulse.leader().await.is_err() {
+    let error = if call.agent.leader_poll.leader().await.is_err() {
         "the cluster is not available; the agent's log says why"
     } else if call.agent.catalog.age(None).await.is_err_and(|problem| !problem.is_forbidden()) {
         "the agent has not read the service list yet"
@@ -59,7 +59,7 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn metrics(Call { agent, .. }: Call) -> Result<Response> {
-    let is_available = agent.pulse.leader().await.is_ok();
+    let is_available = agent.leader_poll.leader().await.is_ok();
     let age = agent.catalog.age(None).await.map_or(f64::NAN, |age| age.as_secs_f64());
     let (own_count, missing_count) = agent.local.counts();
     let listed_count = agent.catalog.list().instances().count();

@@ -1,4 +1,5 @@
-//! The prefixes that allow strict caches, as `tenure cache ls` shows them.
+//! The HTTP route that lists the prefixes which allow strict caches, like `tenure cache ls`. Writes under such a prefix are answered
+//! only when no cache can return the old value.
 
 use serde::Serialize;
 use tenure_client::CachePrefix;

@@ -1,4 +1,5 @@
-//! Whether it is worth reading keys or leases again.
+//! The HTTP route that tells a polling caller, such as the console, whether keys or leases may have changed. It is cheaper than reading
+//! them again.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! The clients of the members.
+//! The HTTP route that lists the busiest clients of the cluster's members, like `tenure top`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The members of the cluster, its leader, and backups.
+//! The HTTP routes for the cluster's members, its leader, and backups.
 
 use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
@@ -20,7 +20,7 @@ use crate::{
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
     live::respond(&call, |agent| async move {
-        Ok(One(status::cluster_through(&agent.impatient_client, &agent.member_connections).await?))
+        Ok(One(status::cluster_through(&agent.status_client, &agent.member_connections).await?))
     })
     .await
 }

@@ -1,11 +1,10 @@
-//! Configuration sets. The `ETag` of a set is the revision at which it was published.
+//! The HTTP routes for configuration sets. The `ETag` of a set is the revision at which it was published.
 
 mod formats;
 
-use std::time::Duration;
-
 use futures_util::stream;
 use serde_json::json;
+use tenure_client::limits::TTL_MIN;
 
 use super::{expected_lease, expected_revision, with_age, with_tag};
 use crate::{
@@ -23,9 +22,6 @@ use crate::{
     },
     view,
 };
-
-/// The shortest TTL of a lease.
-const OVERRIDE_TIME_MIN: Duration = Duration::from_millis(100);
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     let (paging, prefix) =
@@ -168,7 +164,7 @@ pub(in crate::serve) async fn overrides(call: Call) -> Result<Response> {
 pub(in crate::serve) async fn put_override(mut call: Call) -> Result<Response> {
     let mut fields = call.fields().await?;
     let value = fields.take("value").ok_or_else(|| fields.invalid("value", "is missing"))?;
-    let time = fields.duration("for")?.filter(|time| *time >= OVERRIDE_TIME_MIN);
+    let time = fields.duration("for")?.filter(|time| *time >= TTL_MIN);
     let time = time.ok_or_else(|| fields.invalid("for", "use a duration of at least 100ms, such as 30m"))?;
     fields.finish()?;
     let (set, item) = (to_change(&call)?, item(&call)?);

@@ -1,4 +1,5 @@
-//! Consul's sessions with their leases. The read token sees neither their IDs nor the keys that they hold.
+//! The HTTP route that lists Consul sessions with their leases. Callers with the read token see neither the IDs of sessions nor the
+//! keys that they hold.
 
 use serde::Serialize;
 use tenure_client::{
@@ -8,15 +9,15 @@ use tenure_client::{
 use tenure_text::show::date;
 
 use crate::serve::{
+    consul_store::{
+        Behavior, Session, SessionId, Terms,
+        keys::{self, SESSIONS},
+    },
     http::{
         access::Need,
         call::{Call, Response},
         live,
         pages::{Page, Paging},
-    },
-    kv::{
-        Behavior, Session, SessionId, Terms,
-        keys::{self, SESSIONS},
     },
     problem::Result,
 };

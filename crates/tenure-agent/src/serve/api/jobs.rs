@@ -1,4 +1,4 @@
-//! Scheduled jobs and their runs.
+//! The HTTP routes for scheduled jobs and their runs.
 
 use crate::{
     cron,

@@ -1,4 +1,5 @@
-//! Keys as a list or a tree, and single keys. A key can contain any bytes, so it is a parameter. Its `ETag` is its revision.
+//! The HTTP routes that list, read, write and delete keys. A key can contain any bytes, so it is a query parameter and not part of the
+//! path. Its `ETag` is its revision.
 
 use bytes::Bytes;
 use hyper::StatusCode;

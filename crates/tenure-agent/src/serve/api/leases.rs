@@ -1,4 +1,4 @@
-//! The lease table, and why a lease ended.
+//! The HTTP routes for leases, including the explanation of why a lease has ended.
 
 use tenure_client::{
     LeaseId,
@@ -75,7 +75,9 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
     live::respond(&call, move |agent| async move {
         let mut lease = reports::leases::with_keys(&agent.client, id).await?;
         secrets.hide_keys(&mut lease);
-        lease.keys.iter_mut().for_each(|keys| keys.truncate(limit));
+        if let Some(keys) = &mut lease.keys {
+            keys.truncate(limit);
+        }
         Ok(One(lease))
     })
     .await

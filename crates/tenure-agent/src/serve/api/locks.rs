@@ -1,4 +1,5 @@
-//! Locks and their queues. A name can contain any bytes, so it is a parameter.
+//! The HTTP routes for locks and their queues. The name of a lock can contain any bytes, so it is a query parameter and not part of the
+//! path.
 
 use bytes::Bytes;
 use tenure_client::leases::ListQueuesRequest;

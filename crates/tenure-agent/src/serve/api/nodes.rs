@@ -1,4 +1,5 @@
-//! The nodes with their checks, the worst first. Unlike Consul's routes, this one does not make the agent join the list.
+//! The HTTP route that lists the nodes (running agents) with their health checks, the least healthy first. Unlike Consul's routes, it
+//! does not make this agent register as a node.
 
 use serde::Serialize;
 use tenure_client::{Get, LeaseId};
@@ -6,12 +7,12 @@ use tenure_client::{Get, LeaseId};
 use super::check::Check;
 use crate::{
     serve::{
+        consul_store::keys::NODES,
         http::{
             call::{Call, Response},
             live,
             pages::Paging,
         },
-        kv::keys::NODES,
         nodes::Node,
         problem::Result,
     },

@@ -1,4 +1,4 @@
-//! The instances and services that have left the list, newest first.
+//! The HTTP routes that list recently removed instances, and services that have lost all their instances. The newest come first.
 
 use std::{
     collections::{BTreeMap, HashSet},

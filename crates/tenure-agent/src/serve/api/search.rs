@@ -96,8 +96,8 @@ pub(in crate::serve) async fn find(call: Call) -> Result<Response> {
 
 impl Search {
     async fn run(self, agent: &Context) -> Result<Results> {
-        // Searches take turns, which limits their memory.
-        let _turn = agent.search_turn.lock().await;
+        // Only one search runs at a time, which limits their memory.
+        let _guard = agent.search_mutex.lock().await;
         let (client, all_sets) = (&agent.client, set_key(""));
         let only_names = |get: Get| get.keys_only().limit(NAMES_PER_READ);
         let ((services, instances), sets, values, jobs) = tokio::join!(

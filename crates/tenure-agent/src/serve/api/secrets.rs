@@ -4,8 +4,8 @@ use tenure_client::KeyRange;
 
 use crate::{
     serve::{
+        consul_store::keys::CONSUL_PREFIX,
         http::{access::Need, call::Call},
-        kv::keys::CONSUL_PREFIX,
         problem::{Problem, Result},
     },
     view,
@@ -47,6 +47,8 @@ impl Secrets {
     }
 
     pub(super) fn hide_keys(self, lease: &mut view::Lease) {
-        lease.keys.iter_mut().for_each(|keys| keys.retain(|key| self.around(&key.0).is_none()));
+        if let Some(keys) = &mut lease.keys {
+            keys.retain(|key| self.around(&key.0).is_none());
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The service list as `tenure service` shows it.
+//! The HTTP routes for services and their instances, with the JSON of `tenure service`.
 
 mod row;
 mod selection;

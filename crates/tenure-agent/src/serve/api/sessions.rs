@@ -1,4 +1,4 @@
-//! Web sessions. `/session` is the one whose token the request has.
+//! The HTTP routes for web sessions. Those under `/session` act on the session whose token is in the request.
 
 use std::time::Duration;
 
@@ -106,7 +106,9 @@ pub(in crate::serve) async fn change(mut call: Call) -> Result<Response> {
     let change = |content: &mut Content| {
         content.merge(patch.clone());
         content.idle = idle.unwrap_or(content.idle);
-        user.iter().for_each(|user| content.user.clone_from(user));
+        if let Some(user) = &user {
+            content.user.clone_from(user);
+        }
     };
     let session = call.agent.sessions.change(find(&call).await?, change).await?.ok_or_else(ended)?;
     forget(&call.agent, session.id);
@@ -165,7 +167,7 @@ async fn first_with_user(
     Ok(None)
 }
 
-/// The website may use `Authorization` for something else.
+/// The IDs of the sessions whose tokens are in the request. The website may use `Authorization` for something else.
 fn given(call: &Call) -> Result<Vec<SessionId>> {
     let name = &call.agent.settings.session_cookie;
     // Other cookies may contain any bytes.
@@ -200,9 +202,11 @@ fn ended() -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "the session has ended, or never existed")
 }
 
-/// Other agents learn of the change through their watches.
+/// Removes a changed session from this agent's cache. Other agents learn of the change through their watches.
 fn forget(agent: &Context, id: SessionId) {
-    agent.cached_sessions.get().into_iter().for_each(|cache| cache.forget(id));
+    if let Some(cache) = agent.cached_sessions.get() {
+        cache.forget(id);
+    }
 }
 
 async fn show(agent: &Context, session: WebSession, token: Option<Token>) -> Result<Response> {

@@ -1,4 +1,4 @@
-//! The numbers for an overview of the cluster.
+//! The HTTP route that returns the key figures of the cluster, for the console's overview.
 
 use crate::{
     reports::summary,

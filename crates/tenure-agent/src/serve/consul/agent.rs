@@ -1,4 +1,5 @@
-//! `/v1/agent/` and `/v1/status/`: the instances of this agent, and what it knows about itself.
+//! Consul's `/v1/agent/` and `/v1/status/` routes: they register and list the service instances of this agent, and describe the agent
+//! and the cluster's leader.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use crate::{
             call::{BODY_BYTES_MAX, Call, Response, empty, encode, json},
         },
         instance::{self, CheckedInstance},
-        local::{Own, intended_id, split_id},
+        local::{OwnInstance, intended_id, split_id},
         problem::{Problem, Result},
     },
     services::{CheckState, CheckStatus, Instance, Record},
@@ -46,7 +47,7 @@ pub(in crate::serve) async fn leader(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     // The reason would name the endpoints, and the caller needs no token.
     let unknown = |_| Problem::unavailable("No cluster leader; the agent's log says why");
-    Ok(json(&call.agent.pulse.leader().await.map_err(unknown)?))
+    Ok(json(&call.agent.leader_poll.leader().await.map_err(unknown)?))
 }
 
 pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
@@ -133,7 +134,7 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let (agent, id) = (&call.agent, &call.path[0]);
     let (service, id) = match agent.local.deregister(id).await? {
-        Some(Own { service, id }) => (service, id),
+        Some(OwnInstance { service, id }) => (service, id),
         // The caller means its own instance, and not the one with the same ID on another machine.
         None if agent.local.remembers(id).await? => {
             return Err(Problem::not_found(format!("{}; {USE_FULL_NAME}", unknown_service(id))));
@@ -214,7 +215,7 @@ fn is_called(instance: &Instance, name: &str, needs_node: bool) -> bool {
     name.rsplit_once('@').is_some_and(has_node) || (!needs_node && is_id(name))
 }
 
-/// Clients look for Consul's words.
+/// The message is the same as Consul's, because clients match on it.
 pub(super) fn unknown_service(id: &str) -> Problem {
     Problem::not_found(format!("Unknown service ID {id:?}"))
 }

@@ -76,7 +76,9 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
             listing.instances().filter(|one| has_tags(&call, one) && (!only_passing || is_passing(one)));
         let response = encode(&found.map(|one| view.entry(one)).collect::<Vec<_>>());
         // The copy has no spare capacity.
-        slot.into_iter().for_each(|slot| listing.responses[slot] = Some(Bytes::copy_from_slice(&response)));
+        if let Some(slot) = slot {
+            listing.responses[slot] = Some(Bytes::copy_from_slice(&response));
+        }
         response
     })
     .await

@@ -20,17 +20,17 @@ use crate::{
         fields::Fields,
         http::call::{Builder, Call, Response, content, empty, invalid_parameter, json},
         instance::{Check, CheckedInstance},
-        local::{Changed, NODE_MAINTENANCE, Own, SERVICE_MAINTENANCE},
+        local::{Changed, NODE_MAINTENANCE, OwnInstance, SERVICE_MAINTENANCE},
         problem::Result,
     },
     services::{CheckState, CheckStatus, Instance, Level, ServiceError},
 };
 
 /// During a failover, the agent accepts a registration before the cluster has it. A maintenance looks this often for it.
-const REGISTRATION_LOOKS: u32 = 20;
+const REGISTRATION_POLLS_MAX: u32 = 20;
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(250);
 
-/// Consul's words.
+/// The default reason for a maintenance, with the same text as in Consul.
 const NO_REASON: &str =
     "Maintenance mode is enabled for this node, but no reason was provided. This is a default message.";
 
@@ -156,7 +156,7 @@ async fn set_node_maintenance(agent: &Context, reason: Option<&str>) -> Result<R
 
 async fn set_service_maintenance(
     agent: &Context,
-    Own { service, id }: Own,
+    OwnInstance { service, id }: OwnInstance,
     reason: Option<&str>,
 ) -> Result<Response> {
     let changed = match reason {
@@ -178,7 +178,7 @@ async fn start_maintenance(
     id: &str,
     reason: &str,
 ) -> std::result::Result<(), ServiceError> {
-    for _ in 1..REGISTRATION_LOOKS {
+    for _ in 1..REGISTRATION_POLLS_MAX {
         match agent.services.start_maintenance(service, id, reason).await {
             Err(ServiceError::NotFound { .. }) => sleep(REGISTRATION_PAUSE).await,
             started => return started,

@@ -14,8 +14,8 @@ use tokio::task::spawn_blocking;
 pub(in crate::serve) use self::read::read;
 use super::query::{check_parameters, retryable, with_index};
 use crate::serve::{
+    consul_store::{Entry, Operation, Refusal, SessionId, Verb},
     http::call::{Call, Response, encoded, invalid_parameter, json},
-    kv::{Entry, Operation, Refusal, SessionId, Verb},
     problem::{Problem, Result},
 };
 
@@ -102,9 +102,9 @@ async fn apply(call: &Call, operation: Operation) -> Result<Response> {
     sets::protect(agent, &operations).await?;
     if let [Operation { verb: Verb::Set, .. }] = operations {
         let [operation] = operations;
-        return agent.kv.set(operation).await.map(|()| json(&true));
+        return agent.consul_store.set(operation).await.map(|()| json(&true));
     }
-    match agent.kv.apply(&operations).await?.err().and_then(|mut failures| failures.pop()) {
+    match agent.consul_store.apply(&operations).await?.err().and_then(|mut failures| failures.pop()) {
         None => Ok(json(&true)),
         Some((_, Refusal::Unmet(_))) => Ok(json(&false)),
         Some((_, Refusal::Session(why))) => Err(Problem::refused(why)),
@@ -137,7 +137,10 @@ pub(super) fn too_large(call: &Call, problem: Problem) -> Problem {
     Problem::new(problem.status, text + ". The value is too large for the KV store")
 }
 
-pub(super) async fn encoded_aside(entries: Vec<Entry>, encode: fn(&[Entry]) -> Bytes) -> Result<Response> {
+pub(super) async fn encode_without_blocking(
+    entries: Vec<Entry>,
+    encode: fn(&[Entry]) -> Bytes,
+) -> Result<Response> {
     let size: usize =
         entries.iter().map(|entry| size_of::<Entry>() + entry.key.len() + entry.value.len()).sum();
     if size <= INLINE_BYTES_MAX {

@@ -1,4 +1,5 @@
-//! Reads the body of a report, whose output can have any length. It cuts the strings of the JSON while they arrive.
+//! Reads the JSON body in which a service reports the result of its TTL check. The output in it can have any length, so strings are
+//! truncated while they arrive.
 
 use http_body_util::BodyExt;
 use hyper::{StatusCode, body::Incoming};
@@ -17,14 +18,14 @@ const STRING_BYTES_MAX: usize = 32 * 1024;
 const KEPT_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) async fn read(body: &mut Incoming) -> Result<Map<String, Value>> {
-    let mut cutter = Cutter::default();
+    let mut truncator = Truncator::default();
     let read = async {
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| Problem::invalid(format!("cannot read the body: {error}")))?;
             for byte in frame.data_ref().into_iter().flatten() {
-                cutter.push(*byte);
+                truncator.push(*byte);
             }
-            if cutter.kept.len() > KEPT_BYTES_MAX {
+            if truncator.kept.len() > KEPT_BYTES_MAX {
                 let text = "apart from its output, the body is larger than the limit of 64 KiB";
                 return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
             }
@@ -32,7 +33,7 @@ pub(super) async fn read(body: &mut Incoming) -> Result<Map<String, Value>> {
         Ok(())
     };
     timeout(BODY_TIME_MAX, read).await.map_err(|_| too_late())??;
-    parse(cutter.kept)
+    parse(truncator.kept)
 }
 
 /// The output of a failed program need not be valid Unicode, and a cut can be inside a character.
@@ -61,7 +62,7 @@ fn replace_lone_surrogates(json: &mut [u8]) {
 }
 
 #[derive(Default)]
-struct Cutter {
+struct Truncator {
     kept: Vec<u8>,
     /// Where the current string begins in `kept`.
     start: Option<usize>,
@@ -71,7 +72,7 @@ struct Cutter {
     is_cutting: bool,
 }
 
-impl Cutter {
+impl Truncator {
     fn push(&mut self, byte: u8) {
         let is_plain = !self.follows_backslash && self.digit_count == 0;
         match self.start {
@@ -109,12 +110,12 @@ mod tests {
         for unit in ["a", "€", r#"\""#, r"\\", r"\u001b", r"\ud83d\ude00", r"\ud83d", r"\ude00"] {
             for padding in 0..12 {
                 let output = "-".repeat(padding) + &unit.repeat(40_000 / unit.len());
-                let mut cutter = Cutter::default();
+                let mut truncator = Truncator::default();
                 format!(r#"{{"Output":"{output}","Status":"critical"}}"#)
                     .bytes()
-                    .for_each(|byte| cutter.push(byte));
-                assert!(cutter.kept.len() < STRING_BYTES_MAX + 64, "{unit}");
-                assert_eq!(parse(cutter.kept).expect(unit)["Status"], "critical");
+                    .for_each(|byte| truncator.push(byte));
+                assert!(truncator.kept.len() < STRING_BYTES_MAX + 64, "{unit}");
+                assert_eq!(parse(truncator.kept).expect(unit)["Status"], "critical");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The routes about nodes. A node is an agent that runs, or the place of a listed instance.
+//! Consul's routes that list nodes. A node is a running agent, or the machine of a registered instance.
 
 use std::collections::BTreeMap;
 
@@ -28,14 +28,14 @@ const ALIVE: u8 = 1;
 const FAILED: u8 = 4;
 
 /// A node with its instances.
-struct Place<'a> {
+struct CatalogNode<'a> {
     name: &'a str,
     address: &'a str,
     agent: Option<&'a Node>,
     instances: Vec<&'a CheckedInstance>,
 }
 
-impl Place<'_> {
+impl CatalogNode<'_> {
     /// Agents of older versions are not in the list of nodes, but renew their instances.
     fn is_alive(&self) -> bool {
         self.agent.is_some() || self.instances.iter().any(|instance| instance.state != State::Late)
@@ -90,7 +90,7 @@ pub(in crate::serve) async fn members(call: Call) -> Result<Response> {
     }
     read(&call, Scope::Members, |places, view| {
         let has_agent =
-            |place: &&Place| place.agent.is_some() || split_id(&place.instances[0].id).1.is_some();
+            |place: &&CatalogNode| place.agent.is_some() || split_id(&place.instances[0].id).1.is_some();
         let members = places.iter().filter(has_agent).map(|place| {
             let version = place.agent.map_or("", |agent| &agent.version);
             member(place.name, place.address, place.is_alive(), version, view.datacenter)
@@ -112,19 +112,23 @@ pub(super) fn member(name: &str, address: &str, is_alive: bool, version: &str, d
 pub(in crate::serve) async fn peers(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let unknown = |_| Problem::unavailable("No cluster leader; the agent's log says why");
-    Ok(json(&call.agent.pulse.voters().await.map_err(unknown)?))
+    Ok(json(&call.agent.leader_poll.voters().await.map_err(unknown)?))
 }
 
-fn node<'a>(place: &Place<'a>, view: View<'a>) -> view::Node<'a> {
+fn node<'a>(place: &CatalogNode<'a>, view: View<'a>) -> view::Node<'a> {
     view.node_at(place.name, place.address)
 }
 
 /// Blocks if the client asks for that, and builds the response from all nodes, or from the one in the path.
-async fn read(call: &Call, scope: Scope, render: impl FnOnce(&[Place], View) -> Value) -> Result<Response> {
+async fn read(
+    call: &Call,
+    scope: Scope,
+    render: impl FnOnce(&[CatalogNode], View) -> Value,
+) -> Result<Response> {
     let (read, agent, catalog) = (Read::of(call)?, &call.agent, &call.agent.catalog);
     // During an outage, the last copy still serves.
     let is_known = || !agent.nodes.list.borrow().is_empty();
-    if !(is_known() && agent.pulse.failure().is_some()) {
+    if !(is_known() && agent.leader_poll.failure().is_some()) {
         agent
             .nodes
             .join()
@@ -144,8 +148,12 @@ async fn read(call: &Call, scope: Scope, render: impl FnOnce(&[Place], View) -> 
     };
     let mut places = BTreeMap::new();
     for node in agents.iter() {
-        let place =
-            Place { name: &node.name, address: &node.address, agent: Some(node), instances: Vec::new() };
+        let place = CatalogNode {
+            name: &node.name,
+            address: &node.address,
+            agent: Some(node),
+            instances: Vec::new(),
+        };
         places.extend(key(&node.name).map(|key| (key, place)));
     }
     for instance in list.checked_instances() {
@@ -153,7 +161,7 @@ async fn read(call: &Call, scope: Scope, render: impl FnOnce(&[Place], View) -> 
         let Some(key) = key(name) else { continue };
         places
             .entry(key)
-            .or_insert(Place { name, address, agent: None, instances: Vec::new() })
+            .or_insert(CatalogNode { name, address, agent: None, instances: Vec::new() })
             .instances
             .push(instance);
     }

@@ -90,7 +90,7 @@ impl Read {
         let cut_off = async {
             sleep(OUTAGE_WAIT).await;
             tokio::select! {
-                problem = agent.pulse.until_failure() => problem,
+                problem = agent.leader_poll.until_failure() => problem,
                 problem = agent.nodes.until_lost() => problem,
             }
         };

@@ -11,10 +11,10 @@ use super::{
 };
 use crate::{
     serve::{
+        consul_store::{Behavior, Listed, ServiceCheck, Session, SessionId, Terms},
         context::Context,
         fields::Fields,
         http::call::{Call, Response, json},
-        kv::{Behavior, Listed, ServiceCheck, Session, SessionId, Terms},
         nodes::Node,
         problem::{Problem, Result},
     },
@@ -54,7 +54,7 @@ pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
     }
     // Only the agent of the node runs its checks, so each check depends on it.
     let terms = Terms { node_lease: Some(node.lease).filter(|_| !ids.is_empty()), ..terms.clone() };
-    let id = agent.kv.create_session(&terms, lifespan, &checked).await.map_err(retryable)?;
+    let id = agent.consul_store.create_session(&terms, lifespan, &checked).await.map_err(retryable)?;
     Ok(json(&json!({"ID": id.ok_or_else(no_node)?})))
 }
 
@@ -145,12 +145,12 @@ fn lifespan(text: &str) -> Result<Option<Duration>> {
 
 pub(in crate::serve) async fn renew(call: Call) -> Result<Response> {
     let id = id(&call)?;
-    let session = call.agent.kv.renew_session(id).await.map_err(retryable)?;
+    let session = call.agent.consul_store.renew_session(id).await.map_err(retryable)?;
     Ok(show(vec![session.ok_or_else(|| Problem::not_found(format!("Session id '{id}' not found")))?]))
 }
 
 pub(in crate::serve) async fn destroy(call: Call) -> Result<Response> {
-    call.agent.kv.destroy_session(id(&call)?).await.map_err(retryable)?;
+    call.agent.consul_store.destroy_session(id(&call)?).await.map_err(retryable)?;
     Ok(json(&true))
 }
 
@@ -172,12 +172,12 @@ async fn read(call: &Call, id: Option<SessionId>, node: Option<&str>) -> Result<
     let query = async {
         let mut index = read.revision();
         if let Some(seen) = index {
-            let change = async { agent.kv.watches.changed(&range, seen).await.map(|()| true) };
+            let change = async { agent.consul_store.watches.changed(&range, seen).await.map(|()| true) };
             if read.until_change(agent, change).await? {
                 index = None;
             }
         }
-        Ok((agent.kv.sessions(id, read.is_stale).await?, index))
+        Ok((agent.consul_store.sessions(id, read.is_stale).await?, index))
     };
     let (Listed { mut sessions, revision }, index) = read.unless_cut_off(agent, query).await?;
     sessions.retain(|session| node.is_none_or(|node| session.terms.node.to_lowercase() == node));

@@ -8,13 +8,13 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    kv::{BODY_BYTES_MAX, Pair, check_key, encoded_aside, sets, too_large},
+    kv::{BODY_BYTES_MAX, Pair, check_key, encode_without_blocking, sets, too_large},
     query::{check_parameters, check_tenancy, retryable},
 };
 use crate::serve::{
+    consul_store::{Entry, Operation, Refusal, Verb},
     fields::Fields,
     http::call::{Builder, Call, Response, encode, json},
-    kv::{Entry, Operation, Refusal, Verb},
     problem::{Problem, Result},
 };
 
@@ -67,13 +67,13 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
         return Ok(failed(mistakes));
     }
     sets::protect(&call.agent, &operations).await.map_err(retryable)?;
-    Ok(match call.agent.kv.apply(&operations).await.map_err(retryable)? {
+    Ok(match call.agent.consul_store.apply(&operations).await.map_err(retryable)? {
         Ok(entries) => {
             let results = |entries: &[Entry]| {
                 let results = entries.iter().map(|entry| BTreeMap::from([("KV", Pair::from(entry))]));
                 encode(&Results { results: results.collect(), errors: () })
             };
-            encoded_aside(entries, results).await?
+            encode_without_blocking(entries, results).await?
         }
         Err(failures) => failed(
             failures.into_iter().map(|(place, Refusal::Unmet(why) | Refusal::Session(why))| (place, why)),

@@ -1,4 +1,5 @@
-//! The agent's copy of the service list. It has an index for each service, so a change wakes only the queries for its service.
+//! The agent's in-memory copy of all service instances. Each service has its own *index*, the version number for Consul's blocking
+//! queries. So a change wakes only the queries for that service.
 //!
 //! The agent follows all services. If its user may not read them all, it follows those that callers ask for.
 
@@ -45,15 +46,15 @@ pub(in crate::serve) const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 pub(in crate::serve) struct Catalog {
     services: Services,
     list: Mutex<List>,
-    all: watch::Sender<Feed>,
+    all: watch::Sender<SyncStatus>,
     singles: Mutex<HashMap<String, Single>>,
 }
 
 /// When the cluster last confirmed a copy, or why there is none. `None` until that is known.
-type Feed = Option<Result<Instant>>;
+type SyncStatus = Option<Result<Instant>>;
 
 /// A service that is followed by itself, with the task that does it.
-type Single = (watch::Receiver<Feed>, JoinSet<()>);
+type Single = (watch::Receiver<SyncStatus>, JoinSet<()>);
 
 /// Reports the index of a part of the list.
 pub(in crate::serve) struct Subscription {
@@ -145,11 +146,11 @@ impl Catalog {
         }
     }
 
-    fn single(self: &Arc<Self>, service: &str) -> Result<watch::Receiver<Feed>> {
+    fn single(self: &Arc<Self>, service: &str) -> Result<watch::Receiver<SyncStatus>> {
         check_name(service).map_err(Problem::invalid)?;
         let mut singles = self.singles();
-        if let Some((feed, _)) = singles.get(service) {
-            return Ok(feed.clone());
+        if let Some((sync_status, _)) = singles.get(service) {
+            return Ok(sync_status.clone());
         }
         if singles.len() >= SINGLES_MAX {
             let text = format!(
@@ -157,15 +158,15 @@ impl Catalog {
             );
             return Err(Problem::too_many(text));
         }
-        let ((sender, feed), mut task) = (watch::channel(None), JoinSet::new());
+        let ((sender, sync_status), mut task) = (watch::channel(None), JoinSet::new());
         let (catalog, name) = (Arc::clone(self), service.to_owned());
         task.spawn(async move {
             let problem = catalog.follow(Some(&name), &sender).await;
             sender.send_replace(Some(Err(problem)));
             catalog.singles().remove(&name);
         });
-        singles.insert(service.to_owned(), (feed.clone(), task));
-        Ok(feed)
+        singles.insert(service.to_owned(), (sync_status.clone(), task));
+        Ok(sync_status)
     }
 
     fn singles(&self) -> MutexGuard<'_, HashMap<String, Single>> {
@@ -173,7 +174,7 @@ impl Catalog {
     }
 
     /// Returns if there is no first copy, or if the user has lost the permission. An outage keeps the last copy.
-    async fn follow(&self, service: Option<&str>, feed: &watch::Sender<Feed>) -> Problem {
+    async fn follow(&self, service: Option<&str>, sync_status: &watch::Sender<SyncStatus>) -> Problem {
         let mut follower = match self.services.follow(service).await {
             Ok(follower) => follower,
             Err(error) => return error.into(),
@@ -188,22 +189,26 @@ impl Catalog {
         let update = async {
             loop {
                 let age = follower.age().await;
-                feed.send_replace(Some(Ok(Instant::now() - age)));
+                sync_status.send_replace(Some(Ok(Instant::now() - age)));
                 self.apply(timeout(AGE_EVERY, follower.changes()).await.unwrap_or_default());
             }
         };
         let problem = tokio::select! {
             never = update => never,
-            problem = self.until_forbidden(service, feed) => problem,
+            problem = self.until_forbidden(service, sync_status) => problem,
         };
         self.list().clear(service);
         problem
     }
 
-    async fn until_forbidden(&self, service: Option<&str>, feed: &watch::Sender<Feed>) -> Problem {
+    async fn until_forbidden(
+        &self,
+        service: Option<&str>,
+        sync_status: &watch::Sender<SyncStatus>,
+    ) -> Problem {
         loop {
             sleep(OUTDATED_AFTER / 2).await;
-            let is_outdated = matches!(*feed.borrow(), Some(Ok(at)) if at.elapsed() > OUTDATED_AFTER);
+            let is_outdated = matches!(*sync_status.borrow(), Some(Ok(at)) if at.elapsed() > OUTDATED_AFTER);
             if is_outdated
                 && let Err(problem) = self.services.list(service).await.map_err(Problem::from)
                 && problem.is_forbidden()
@@ -219,8 +224,9 @@ impl Catalog {
     }
 }
 
-async fn settled(mut feed: watch::Receiver<Feed>) -> Result<Instant> {
-    let settled = feed.wait_for(Option::is_some).await.ok().and_then(|feed| feed.clone());
+async fn settled(mut sync_status: watch::Receiver<SyncStatus>) -> Result<Instant> {
+    let settled =
+        sync_status.wait_for(Option::is_some).await.ok().and_then(|sync_status| sync_status.clone());
     settled.unwrap_or_else(|| Err(Problem::unavailable("the agent is reading the service list again")))
 }
 

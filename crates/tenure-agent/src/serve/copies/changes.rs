@@ -1,7 +1,7 @@
 //! Tells callers whether keys or leases may have changed since they last asked. They can ask often, without loading the cluster.
 //!
-//! Each topic has a watch that ends with its first event. The next question starts another watch, which has a new version. So the
-//! number of questions limits the cost, however many changes there are.
+//! Each *topic*, the keys or leases that a caller asks about, has a watch that ends with its first event. The next request starts
+//! another watch, which has a new version. So the cost depends on the number of requests, and not on the number of changes.
 
 use std::{
     collections::HashMap,

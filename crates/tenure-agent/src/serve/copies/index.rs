@@ -1,6 +1,6 @@
 //! The numbers for Consul's blocking queries. A client sends the index of its last response, and waits until there is a higher one.
 //!
-//! Revisions cannot serve as indexes, because an instance becomes late without one.
+//! Revisions cannot serve as indexes: when the TTL of an instance runs out, its state changes without a new revision.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

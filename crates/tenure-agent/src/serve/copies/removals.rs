@@ -1,6 +1,6 @@
 //! The instances whose leases have ended recently. A search of the ended leases is expensive, so a watch keeps its result up to date.
 //!
-//! The first question starts the copy. Most agents are never asked.
+//! The first request starts the watch, because most agents never need it.
 
 use std::{
     collections::BTreeMap,

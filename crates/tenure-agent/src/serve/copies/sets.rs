@@ -1,4 +1,5 @@
-//! The agent's copies of the configuration sets that callers have asked for. A copy also exists for a set that does not.
+//! The agent's in-memory copies of the configuration sets that callers have asked for. Missing sets are watched too, so that callers
+//! can wait for their creation.
 
 use std::{
     collections::HashMap,

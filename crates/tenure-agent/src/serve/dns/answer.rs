@@ -64,7 +64,7 @@ pub(super) async fn answer(zone: &Zone, bytes: Vec<u8>, transport: Transport) ->
 }
 
 fn accept(request: &Request) -> Result<(&Query, Domain), ResponseCode> {
-    if request.offer.is_some_and(|offer| offer.version != 0) {
+    if request.client_edns.is_some_and(|client_edns| client_edns.version != 0) {
         return Err(ResponseCode::BADVERS);
     }
     if request.metadata.op_code != OpCode::Query {

@@ -1,4 +1,4 @@
-//! What a DNS name asks for.
+//! Parses the name in a DNS query, such as `web.service.consul`, into the service, node or address that it asks for.
 
 use std::{iter, net::IpAddr};
 

@@ -1,4 +1,5 @@
-//! Where a name leads: addresses, host names and ports, without duplicates. A query takes a random sample, so it does not read them all.
+//! The addresses, host names and ports to which a DNS name resolves, without duplicates. A query takes a random sample, so it does not
+//! read them all.
 
 use std::{collections::HashSet, net::IpAddr};
 
@@ -37,7 +38,9 @@ pub(super) enum Host {
 impl Targets {
     pub(super) fn of_host(host: Option<Host>) -> Targets {
         let mut targets = Targets::default();
-        host.into_iter().for_each(|host| targets.add(host));
+        if let Some(host) = host {
+            targets.add(host);
+        }
         targets
     }
 

@@ -35,14 +35,14 @@ pub(super) struct Request {
     pub(super) metadata: Metadata,
     /// `None` unless there is exactly one.
     pub(super) query: Option<Query>,
-    pub(super) offer: Option<Offer>,
+    pub(super) client_edns: Option<ClientEdns>,
     pub(super) is_malformed: bool,
     transport: Transport,
 }
 
 /// What a client says about itself with EDNS.
 #[derive(Clone, Copy)]
-pub(super) struct Offer {
+pub(super) struct ClientEdns {
     pub(super) version: u8,
     udp_bytes: u16,
     accepts_dnssec: bool,
@@ -70,7 +70,8 @@ impl Request {
         if metadata.message_type != MessageType::Query {
             return None;
         }
-        let mut request = Request { metadata, query: None, offer: None, is_malformed: false, transport };
+        let mut request =
+            Request { metadata, query: None, client_edns: None, is_malformed: false, transport };
         request.is_malformed = request.read_sections(&mut decoder, counts).is_none();
         Some(request)
     }
@@ -82,8 +83,8 @@ impl Request {
         }
         let first_additional = usize::from(counts.answers) + usize::from(counts.authorities);
         for place in 0..first_additional + usize::from(counts.additionals) {
-            if let Some(offer) = Offer::read(decoder.clone(u16::try_from(decoder.index()).ok()?))
-                && (self.offer.replace(offer).is_some() || place < first_additional)
+            if let Some(client_edns) = ClientEdns::read(decoder.clone(u16::try_from(decoder.index()).ok()?))
+                && (self.client_edns.replace(client_edns).is_some() || place < first_additional)
             {
                 return None;
             }
@@ -99,22 +100,23 @@ impl Request {
 
     fn response_bytes_max(&self) -> u16 {
         match self.transport {
-            Transport::Udp => {
-                self.offer.map_or(0, |offer| offer.udp_bytes).clamp(UDP_BYTES_MIN, UDP_BYTES_MAX)
-            }
+            Transport::Udp => self
+                .client_edns
+                .map_or(0, |client_edns| client_edns.udp_bytes)
+                .clamp(UDP_BYTES_MIN, UDP_BYTES_MAX),
             Transport::Tcp => TCP_BYTES_MAX,
         }
     }
 }
 
-impl Offer {
+impl ClientEdns {
     /// `None` if the next record has another type than OPT.
-    fn read(mut decoder: BinDecoder<'_>) -> Option<Offer> {
+    fn read(mut decoder: BinDecoder<'_>) -> Option<ClientEdns> {
         Name::read(&mut decoder).ok()?;
         RecordType::read(&mut decoder).ok().filter(|kind| *kind == RecordType::OPT)?;
         let udp_bytes = decoder.read_u16().ok()?.unverified();
         let [_, version, flags, _] = decoder.read_u32().ok()?.unverified().to_be_bytes();
-        Some(Offer { version, udp_bytes, accepts_dnssec: flags & 0x80 != 0 })
+        Some(ClientEdns { version, udp_bytes, accepts_dnssec: flags & 0x80 != 0 })
     }
 }
 
@@ -139,9 +141,9 @@ impl Response {
     }
 
     fn write_what_fits(&self, request: &Request) -> Option<Vec<u8>> {
-        let edns = request.offer.map(|offer| {
+        let edns = request.client_edns.map(|client_edns| {
             let mut edns = Edns::new();
-            edns.set_max_payload(UDP_BYTES_MAX).set_dnssec_ok(offer.accepts_dnssec);
+            edns.set_max_payload(UDP_BYTES_MAX).set_dnssec_ok(client_edns.accepts_dnssec);
             edns
         });
         let mut bytes = Vec::with_capacity(UDP_BYTES_MIN.into());

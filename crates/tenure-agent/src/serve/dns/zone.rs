@@ -1,5 +1,5 @@
-//! Finds what a name in the agent's domains has. What it derives from the service list stays until the list changes, so the time for a
-//! query does not grow with the number of instances.
+//! Looks up DNS names in the agent's copy of the service list. The results are cached until the list changes, so the time for a query
+//! does not grow with the number of instances.
 
 use std::{
     collections::{HashMap, HashSet},

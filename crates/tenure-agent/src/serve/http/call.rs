@@ -1,4 +1,4 @@
-//! A request as its handler sees it, and the ways to respond.
+//! [`Call`], the HTTP request that a handler receives, with access to its parameters and body. This file also builds responses.
 
 use std::{convert::Infallible, fmt::Display, str::FromStr, sync::Arc, time::Duration};
 
@@ -12,21 +12,19 @@ use hyper::{
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Serialize;
 use serde_json::{Map, Value};
+use tenure_client::limits::TEXT_BYTES_MAX;
 use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 
 use super::access::Caller;
 use crate::serve::{
     context::Context,
     fields::Fields,
+    json_memory::parsed_bytes,
     problem::{Problem, Result},
-    weight::parsed_bytes,
 };
 
 /// The limit for bodies, unless a route has a lower one. A value of 1.5 MiB fits into it as base64.
 pub(in crate::serve) const BODY_BYTES_MAX: usize = 3 << 20;
-
-/// The limit for reasons, notes and authors. The server has the same one for the reason of a revoke.
-pub(in crate::serve) const TEXT_BYTES_MAX: usize = 256;
 
 pub(in crate::serve) const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 

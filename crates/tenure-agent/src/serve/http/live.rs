@@ -1,6 +1,7 @@
-//! Responses that come from the cluster. As a stream of events, they are read again and again, and sent if they differ.
+//! Responses that are read from the cluster, and not from the agent's copies. If the caller asks for server-sent events, the agent
+//! polls the cluster, and sends each result that differs from the last.
 //!
-//! No watch reports everything that they show: renewals, for example, cause no events.
+//! A watch cannot replace the polling: renewals, for example, cause no events.
 
 use std::{sync::Arc, time::Duration};
 

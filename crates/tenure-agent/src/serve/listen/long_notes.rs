@@ -1,4 +1,5 @@
-//! A connection that cuts and encodes the parameters in the URL of a report, such as a stack trace in `/v1/agent/check/fail/ID?note=`.
+//! Wraps an HTTP connection to truncate and percent-encode the URL parameters with which a service reports a check's result, such as a
+//! stack trace in `/v1/agent/check/fail/ID?note=`.
 //!
 //! hyper refuses a URL above 64 KiB, or with characters such as `"`, before any handler sees it. The failure would be lost, and the
 //! instance would stay healthy.
@@ -29,14 +30,14 @@ pub(super) struct LongNotes<S> {
     pub(super) stream: S,
     /// Set it after each request. Only the line that follows is examined, so bodies never change.
     pub(super) expects_request: Arc<AtomicBool>,
-    place: Place,
+    state: ParserState,
     /// What remains of the last read. Encoding can make it three times as long as the buffer.
     unread: Bytes,
 }
 
-/// Where the next byte is.
+/// The part of the request line that the next byte belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum ParserState {
     /// After this many bytes of [`REPORT`].
     Start(usize),
     Path,
@@ -45,22 +46,26 @@ enum Place {
     Elsewhere,
 }
 
-impl Place {
+impl ParserState {
     /// Adds what stands for the byte to `kept`.
     fn pass(&mut self, byte: u8, kept: &mut Vec<u8>) {
         let is_plain = byte.is_ascii_alphanumeric() || b"%&=+-._~".contains(&byte);
         *self = match (*self, byte) {
-            (Place::Start(count), _) if byte == REPORT[count] && count + 1 == REPORT.len() => Place::Path,
-            (Place::Start(count), _) if byte == REPORT[count] => Place::Start(count + 1),
-            (Place::Start(_) | Place::Elsewhere, _) | (_, b' ' | b'\r' | b'\n') => Place::Elsewhere,
-            (Place::Path, b'?') => Place::Query(0, 0),
-            (Place::Path, _) => Place::Path,
-            (Place::Query(QUERY_BYTES_MAX.., _), _) => return,
-            (Place::Query(all, _), b'&') => Place::Query(all + 1, 0),
-            (Place::Query(_, PARAMETER_BYTES_MAX..), _) => return,
-            (Place::Query(all, last), _) if is_plain => Place::Query(all + 1, last + 1),
-            (Place::Query(all, last), _) => {
-                *self = Place::Query(all + 3, last + 3);
+            (ParserState::Start(count), _) if byte == REPORT[count] && count + 1 == REPORT.len() => {
+                ParserState::Path
+            }
+            (ParserState::Start(count), _) if byte == REPORT[count] => ParserState::Start(count + 1),
+            (ParserState::Start(_) | ParserState::Elsewhere, _) | (_, b' ' | b'\r' | b'\n') => {
+                ParserState::Elsewhere
+            }
+            (ParserState::Path, b'?') => ParserState::Query(0, 0),
+            (ParserState::Path, _) => ParserState::Path,
+            (ParserState::Query(QUERY_BYTES_MAX.., _), _) => return,
+            (ParserState::Query(all, _), b'&') => ParserState::Query(all + 1, 0),
+            (ParserState::Query(_, PARAMETER_BYTES_MAX..), _) => return,
+            (ParserState::Query(all, last), _) if is_plain => ParserState::Query(all + 1, last + 1),
+            (ParserState::Query(all, last), _) => {
+                *self = ParserState::Query(all + 3, last + 3);
                 return kept.extend_from_slice(percent_encode_byte(byte).as_bytes());
             }
         };
@@ -70,7 +75,7 @@ impl Place {
     /// Returns what replaces the bytes, or `None` if they stay as they are.
     fn rewrite(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         let (mut read, mut kept) = (0, Vec::new());
-        while read < bytes.len() && *self != Place::Elsewhere {
+        while read < bytes.len() && *self != ParserState::Elsewhere {
             self.pass(bytes[read], &mut kept);
             read += 1;
         }
@@ -80,7 +85,12 @@ impl Place {
 
 impl<S> LongNotes<S> {
     pub(super) fn new(stream: S) -> LongNotes<S> {
-        LongNotes { stream, expects_request: Arc::default(), place: Place::Start(0), unread: Bytes::new() }
+        LongNotes {
+            stream,
+            expects_request: Arc::default(),
+            state: ParserState::Start(0),
+            unread: Bytes::new(),
+        }
     }
 }
 
@@ -91,13 +101,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for LongNotes<S> {
         buffer: &mut ReadBuf,
     ) -> Poll<io::Result<()>> {
         if self.expects_request.swap(false, Ordering::Relaxed) {
-            self.place = Place::Start(0);
+            self.state = ParserState::Start(0);
         }
         let start = buffer.filled().len();
         // To return no bytes would mean the end of the stream.
         while self.unread.is_empty() {
             ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
-            let Some(rewritten) = self.place.rewrite(&buffer.filled()[start..]) else {
+            let Some(rewritten) = self.state.rewrite(&buffer.filled()[start..]) else {
                 return Poll::Ready(Ok(()));
             };
             self.unread = rewritten.into();
@@ -147,9 +157,9 @@ mod tests {
         };
         for (path, len) in [("agent/check/fail/a", PARAMETER_BYTES_MAX), ("kv/a", 30_000)] {
             for chunk_len in [1, 7, 8192, 100_000] {
-                let (mut place, mut kept) = (Place::Start(0), Vec::new());
+                let (mut state, mut kept) = (ParserState::Start(0), Vec::new());
                 for chunk in request(path, 30_000).into_bytes().chunks(chunk_len) {
-                    kept.extend(place.rewrite(chunk).unwrap_or_else(|| chunk.to_vec()));
+                    kept.extend(state.rewrite(chunk).unwrap_or_else(|| chunk.to_vec()));
                 }
                 assert!(kept == request(path, len).as_bytes(), "{path} in chunks of {chunk_len}");
             }

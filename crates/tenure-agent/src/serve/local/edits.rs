@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use tokio::time::{Instant, timeout};
 
 use super::{
-    Local, Own, RETRY_PAUSE, check,
+    Local, OwnInstance, RETRY_PAUSE, check,
     definition::{Definition, NODE, Progress},
     source::{Origin, Source},
     table::Entry,
@@ -20,7 +20,7 @@ use crate::{
 pub(in crate::serve) struct Changed {
     pub(in crate::serve) id: String,
     /// `None` for a check of the node.
-    pub(in crate::serve) owner: Option<Own>,
+    pub(in crate::serve) owner: Option<OwnInstance>,
 }
 
 impl Local {
@@ -29,7 +29,7 @@ impl Local {
         let (service_id, added) = check::separate(object, Origin::Http)?;
         let (key, id) =
             (service_id.as_ref().map_or(NODE.to_owned(), |id| self.node.key(id)), added.id.clone());
-        let _turn = self.turn(&key).await;
+        let _guard = self.lock_id(&key).await;
         // Clients look for Consul's words.
         let unknown =
             || Problem::not_found(format!("ServiceID {:?} does not exist", service_id.unwrap_or_default()));
@@ -60,7 +60,7 @@ impl Local {
     /// Returns `None` if there is no such check.
     pub(in crate::serve) async fn remove_check(self: &Arc<Self>, id: &str) -> Result<Option<Changed>> {
         let Some(key) = self.table().checks.get(id).cloned() else { return Ok(None) };
-        let _turn = self.turn(&key).await;
+        let _guard = self.lock_id(&key).await;
         let found = self.editable(&key).filter(|(old, _)| old.checks.iter().any(|check| check.id == id));
         let Some((Definition { mut source, .. }, progress)) = found else { return Ok(None) };
         source.remove(id);
@@ -70,7 +70,7 @@ impl Local {
 
     /// Starts the maintenance of the node, or ends it if there is no reason. As in Consul, the first reason stays.
     pub(in crate::serve) async fn set_maintenance(self: &Arc<Self>, reason: Option<&str>) -> Result<()> {
-        let _turn = self.turn(NODE).await;
+        let _guard = self.lock_id(NODE).await;
         let (Definition { mut source, .. }, progress) = self.editable(NODE).expect("the node always exists");
         if source.edits.maintenance.is_some() == reason.is_some() {
             // An earlier request may have failed to save it.
@@ -93,7 +93,7 @@ impl Local {
             ))
         };
         let key = self.table().checks.get(id).cloned().ok_or_else(unknown)?;
-        let _turn = self.turn(&key).await;
+        let _guard = self.lock_id(&key).await;
         let (index, mut outcomes) = {
             let mut table = self.table();
             let entry = table.entries.get_mut(&key).ok_or_else(unknown)?;
@@ -120,7 +120,7 @@ impl Local {
     /// `None` for an instance that is gone or about to go. A change of its checks must not bring it back.
     fn editable(&self, key: &str) -> Option<(Definition, Progress)> {
         let is_gone =
-            |entry: &Entry| entry.running().is_some_and(|one| one.gauge.stage() == Stage::Deregistered);
+            |entry: &Entry| entry.running().is_some_and(|one| one.stage_cell.stage() == Stage::Deregistered);
         match self.current(key) {
             None if key == NODE => {
                 Some((Definition::read(Source::of_node(), &self.node).ok()?, Progress::new()))

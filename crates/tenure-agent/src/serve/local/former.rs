@@ -1,4 +1,5 @@
-//! The IDs that this agent has refused or removed. Their programs may still deregister them, which must not hit another machine.
+//! Remembers the instance IDs that this agent has refused or removed. A program may still deregister such an ID, and that must not
+//! remove an instance with the same ID on another machine.
 //!
 //! None is ever forgotten. Each takes 17 bytes in one of 256 files, and no memory. All functions block.
 

@@ -1,4 +1,5 @@
-//! What all instances of an agent have in common. Consul's IDs are unique only on one agent, so the ID in the cluster is `ID@NODE`.
+//! The agent's *node*: the name and the defaults that all its instances share. Consul's IDs are unique only on one agent, so an
+//! instance has the ID `ID@NODE` in the cluster.
 
 use std::{fs, sync::Arc, time::Duration};
 
@@ -46,8 +47,8 @@ impl Node {
         format!("{key}@{}", self.name)
     }
 
-    /// What stands for an ID in the cluster. That is the ID itself, unless libraries and older agents would not list it: `pg/1` becomes
-    /// `pg-1~HASH`. The key of a key is the same key.
+    /// Converts an ID to the form that the cluster stores. It stays the same unless libraries and older agents would not list it:
+    /// `pg/1` becomes `pg-1~HASH`. Converting the result again does not change it.
     pub(super) fn key(&self, id: &str) -> String {
         if check_name(id).and(check_name(&self.stored_id(id))).is_ok() {
             return id.to_owned();

@@ -1,4 +1,5 @@
-//! Brings the instances and checks of an agent into line with its service files.
+//! Applies the agent's service files at startup and on a reload: it adds, changes and removes the instances and checks that they
+//! declare.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -30,14 +31,16 @@ impl Local {
     pub(super) fn read_files(&self) -> Result<Sources, StartError> {
         let files = files::read(&self.files).map_err(StartError::Invalid)?;
         let mut sources = Sources::from([(NODE.to_owned(), Source::of_node())]);
-        let mut places = Places::default();
+        let mut declaring_files = DeclaringFiles::default();
         let invalid = |path: &Path, why| StartError::Invalid(format!("{}: {why}", path.display()));
         for (path, file) in &files {
-            self.read_services(path, file, &mut sources, &mut places).map_err(|why| invalid(path, why))?;
+            self.read_services(path, file, &mut sources, &mut declaring_files)
+                .map_err(|why| invalid(path, why))?;
         }
         // A check can belong to a service of a later file.
         for (path, file) in &files {
-            self.read_checks(path, file, &mut sources, &mut places).map_err(|why| invalid(path, why))?;
+            self.read_checks(path, file, &mut sources, &mut declaring_files)
+                .map_err(|why| invalid(path, why))?;
         }
         Ok(sources)
     }
@@ -47,7 +50,7 @@ impl Local {
         path: &Path,
         file: &Declared,
         sources: &mut Sources,
-        places: &mut Places,
+        declaring_files: &mut DeclaringFiles,
     ) -> Result<()> {
         for object in &file.services {
             let definition = self.validate(Source::new(Origin::File, object))?;
@@ -56,8 +59,11 @@ impl Local {
                 Some(problem) => tracing::warn!(file = %path.display(), %problem, "a setting is ignored"),
                 None => {}
             }
-            places.claim("ID", &definition.key, path)?;
-            definition.checks.iter().try_for_each(|check| places.claim("check ID", &check.id, path))?;
+            declaring_files.claim("ID", &definition.key, path)?;
+            definition
+                .checks
+                .iter()
+                .try_for_each(|check| declaring_files.claim("check ID", &check.id, path))?;
             sources.insert(definition.key, definition.source);
         }
         Ok(())
@@ -68,11 +74,11 @@ impl Local {
         path: &Path,
         file: &Declared,
         sources: &mut Sources,
-        places: &mut Places,
+        declaring_files: &mut DeclaringFiles,
     ) -> Result<()> {
         for object in &file.checks {
             let (service_id, added) = check::separate(object.clone(), Origin::File)?;
-            places.claim("check ID", &added.id, path)?;
+            declaring_files.claim("check ID", &added.id, path)?;
             let key = service_id.map_or(NODE.to_owned(), |id| self.node.key(&id));
             let unknown = || Problem::invalid(format!("field ServiceID: no file declares the ID {key:?}"));
             let source = sources.get_mut(&key).ok_or_else(unknown)?;
@@ -106,7 +112,7 @@ impl Local {
 
     /// What has not changed is left alone, and so is what requests have added.
     async fn declare_one(self: &Arc<Self>, key: &str, source: &Source) -> Result<()> {
-        let _turn = self.turn(key).await;
+        let _guard = self.lock_id(key).await;
         let (mut source, current) = (source.clone(), self.current(key));
         let is_same = match &current {
             Some((old, _)) => old.source.declares_the_same(&source),
@@ -126,9 +132,9 @@ impl Local {
 
 /// The file that declares each ID.
 #[derive(Default)]
-struct Places(HashMap<(&'static str, String), PathBuf>);
+struct DeclaringFiles(HashMap<(&'static str, String), PathBuf>);
 
-impl Places {
+impl DeclaringFiles {
     fn claim(&mut self, what: &'static str, id: &str, path: &Path) -> Result<()> {
         let Some(other) = self.0.insert((what, id.to_owned()), path.to_owned()) else { return Ok(()) };
         Err(Problem::invalid(format!("the {what} {id:?} is also declared in {}", other.display())))

@@ -60,7 +60,9 @@ impl Local {
         let saved: Saved = serde_json::from_slice(content).map_err(Problem::invalid)?;
         let mut definition = Definition::read(saved.source(), &self.node).inspect_err(|_| {
             let id = saved.source().object().ok().flatten().as_ref().and_then(intended_id);
-            id.into_iter().for_each(|id| self.former.insert(&self.dir, &self.node.key(&id)));
+            if let Some(id) = id {
+                self.former.insert(&self.dir, &self.node.key(&id));
+            }
         })?;
         // `Status` counts only for a new check. It is among the saved results if it is still valid.
         for check in definition.checks.iter_mut().filter(|check| !check.spec.waits_for_reports()) {

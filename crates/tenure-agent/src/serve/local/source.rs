@@ -1,4 +1,5 @@
-//! What an instance is built from: its registration as it was given, and later changes of its checks. The node has such a source too.
+//! The input from which the agent builds an instance: the original JSON of its registration, and later changes to its checks. The
+//! checks of the node are kept in the same way.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     serve::problem::{Problem, Result},
-    services::{Gauge, Handle, Level, Outcome},
+    services::{Handle, Level, Outcome, StageCell},
 };
 
 #[derive(Default)]
@@ -53,7 +53,7 @@ pub(super) enum Task {
 /// The task that runs the checks, and keeps an instance registered. The stage of the node never changes.
 pub(super) struct Running {
     pub(super) handle: Handle,
-    pub(super) gauge: Arc<Gauge>,
+    pub(super) stage_cell: Arc<StageCell>,
 }
 
 impl Table {

@@ -21,24 +21,24 @@ fn level(result: char) -> Level {
     }
 }
 
-fn judge(fail: u32, pass: u32, results: &str) -> Vec<Phase> {
+fn phases_after(fail: u32, pass: u32, results: &str) -> Vec<Phase> {
     let now = Instant::now();
-    let mut judge = Judge::new(&probed().fail(fail).pass(pass).schedule, now);
-    results.chars().map(|result| judge.judge(level(result), now)).collect()
+    let mut counter = ThresholdCounter::new(&probed().fail(fail).pass(pass).schedule, now);
+    results.chars().map(|result| counter.record(level(result), now)).collect()
 }
 
 #[test]
 fn health_changes_after_enough_results_in_a_row() {
     use Phase::{Critical as C, Passing as H, Unchecked as U, Warning as W};
-    assert_eq!(judge(1, 1, "-+-+"), [C, H, C, H]);
-    assert_eq!(judge(3, 2, "+-++--+---+++"), [U, C, C, H, H, H, H, H, H, C, C, H, H]);
-    assert_eq!(judge(2, 2, "+!+!-!--!+"), [U, W, H, W, W, W, W, C, C, H]);
+    assert_eq!(phases_after(1, 1, "-+-+"), [C, H, C, H]);
+    assert_eq!(phases_after(3, 2, "+-++--+---+++"), [U, C, C, H, H, H, H, H, H, C, C, H, H]);
+    assert_eq!(phases_after(2, 2, "+!+!-!--!+"), [U, W, H, W, W, W, W, C, C, H]);
 }
 
 #[test]
 fn an_instance_that_fails_for_too_long_is_dropped_until_it_passes() {
     let began = Instant::now();
-    let mut judge = Judge::new(&probed().fail(1).drop_after(60 * SECOND).schedule, began);
+    let mut counter = ThresholdCounter::new(&probed().fail(1).drop_after(60 * SECOND).schedule, began);
     for (second, result, phase) in [
         (0, '+', Passing),
         (100, '-', Critical),
@@ -47,7 +47,7 @@ fn an_instance_that_fails_for_too_long_is_dropped_until_it_passes() {
         (161, '-', Dropped),
         (162, '+', Passing),
     ] {
-        assert_eq!(judge.judge(level(result), began + second * SECOND), phase, "{second}");
+        assert_eq!(counter.record(level(result), began + second * SECOND), phase, "{second}");
     }
 }
 

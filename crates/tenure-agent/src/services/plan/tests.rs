@@ -15,13 +15,13 @@ const RIVAL: Found = Found { revision: WRITTEN + 1, lease: Some(LeaseId(2)), ..O
 const FAILING_RIVAL: Found = Found { reads_healthy: false, ..RIVAL };
 
 /// A newcomer has done nothing yet. An owner is listed, and a stand-in was.
-fn memory(role: Role) -> Memory {
+fn round_state(role: Role) -> RoundState {
     let stage = match role {
-        Newcomer => return Memory::default(),
+        Newcomer => return RoundState::default(),
         Owner => Stage::Registered { lease: OWN_LEASE },
         StandIn => Stage::Replaced,
     };
-    Memory { role, stage, attached: Some(OWN_LEASE), written: WRITTEN }
+    RoundState { role, stage, attached: Some(OWN_LEASE), written: WRITTEN }
 }
 
 fn verdict(phase: Phase) -> Verdict {
@@ -82,16 +82,16 @@ fn the_plan_follows_from_the_key_the_role_and_the_health() {
         (Owner, Dropped, MISSING, "leave"),
         (Owner, Dropped, RIVAL, "leave"),
     ] {
-        let planned = words(plan(&found, &mut memory(role), verdict(phase)));
+        let planned = words(plan(&found, &mut round_state(role), verdict(phase)));
         assert_eq!(planned, expected, "{role:?}, {phase:?}, {found:?}");
     }
 }
 
 #[test]
 fn a_write_without_an_answer_counts_once_it_is_found() {
-    let mut memory = memory(Owner);
-    plan(&Found { revision: WRITTEN + 5, ..OWN }, &mut memory, verdict(Passing));
-    assert_eq!(memory.written, WRITTEN + 5);
+    let mut round_state = round_state(Owner);
+    plan(&Found { revision: WRITTEN + 5, ..OWN }, &mut round_state, verdict(Passing));
+    assert_eq!(round_state.written, WRITTEN + 5);
 }
 
 #[test]
@@ -103,20 +103,23 @@ fn only_a_deregistration_by_a_cluster_that_has_all_data_is_final() {
         (WRITTEN, Some(End::Lost("expired".into())), Some(Stage::problem("expired")), Owner),
         (WRITTEN, Some(End::Replaced), None, StandIn),
     ] {
-        let mut memory = memory(Owner);
-        assert_eq!((memory.after_read(revision, end), memory.role, memory.written), (stage, role, revision));
+        let mut round_state = round_state(Owner);
+        assert_eq!(
+            (round_state.after_read(revision, end), round_state.role, round_state.written),
+            (stage, role, revision)
+        );
     }
 }
 
 #[test]
 fn an_outage_is_reported_only_if_the_instance_is_not_listed() {
     let outage = ClientError::Connect { tried: Vec::new() };
-    assert_eq!(memory(Owner).after_error(&outage, false), None);
-    assert!(memory(Owner).after_error(&outage, true).is_some());
-    assert!(memory(Newcomer).after_error(&outage, false).is_some());
+    assert_eq!(round_state(Owner).after_error(&outage, false), None);
+    assert!(round_state(Owner).after_error(&outage, true).is_some());
+    assert!(round_state(Newcomer).after_error(&outage, false).is_some());
 
     let why = "etcdserver: permission denied".to_owned();
     let refusal = ClientError::Server { code: Code::PermissionDenied, message: why.clone() };
     let reason = Some(Reason::PermissionDenied);
-    assert_eq!(memory(Owner).after_error(&refusal, false), Some(Stage::Retrying { why, reason }));
+    assert_eq!(round_state(Owner).after_error(&refusal, false), Some(Stage::Retrying { why, reason }));
 }

@@ -12,7 +12,7 @@ use tokio::{
 use super::READ_BYTES_MAX;
 
 /// How long to wait for the rest of the output after the command has ended.
-const REST_MAX: Duration = Duration::from_millis(100);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String, String> {
     let mut line = supervisor.to_vec();
@@ -41,7 +41,7 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
             _ = &mut read => child.wait().await,
             status = child.wait() => {
                 // Processes in the background may keep the pipes open.
-                let _ = time::timeout(REST_MAX, read).await;
+                let _ = time::timeout(DRAIN_TIMEOUT, read).await;
                 status
             }
         }

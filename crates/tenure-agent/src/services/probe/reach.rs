@@ -1,10 +1,10 @@
-//! Where a check may connect if it comes from a caller who must not make this machine connect to others.
+//! Limits the addresses to which health checks from untrusted callers may connect. This prevents server-side request forgery (SSRF).
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// This machine, and further networks.
+/// The networks that a check may connect to, in addition to this machine.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reach(pub(crate) Vec<IpNet>);
 

@@ -13,7 +13,7 @@ use crate::{
         copies::catalog::List,
         problem::Result,
     },
-    services::{Instance, Onset, onsets},
+    services::{Instance, StateStart, state_starts},
     view,
 };
 
@@ -37,20 +37,20 @@ impl Row {
 
 /// Sets `since` in the rows of these instances, if the cluster knows it.
 pub(super) async fn add_since(client: &Client, instances: &[Instance], rows: &mut [Row]) -> Result<()> {
-    let onsets = onsets(client, instances).await?;
+    let state_starts = state_starts(client, instances).await?;
     let now = now_unix_ms();
-    let revisions: Vec<_> = (onsets.iter().flatten())
-        .filter_map(|onset| match onset {
-            Onset::Revision(revision) => Some(*revision),
-            Onset::AgoMs(_) => None,
+    let revisions: Vec<_> = (state_starts.iter().flatten())
+        .filter_map(|state_start| match state_start {
+            StateStart::Revision(revision) => Some(*revision),
+            StateStart::AgoMs(_) => None,
         })
         .collect();
     let times = dates::of(client, &revisions).await?;
     let times: HashMap<_, _> = revisions.into_iter().zip(times).collect();
-    for (row, onset) in rows.iter_mut().zip(onsets) {
-        let unix_ms = onset.and_then(|onset| match onset {
-            Onset::Revision(revision) => *times.get(&revision)?,
-            Onset::AgoMs(ago_ms) => Some(now.saturating_sub_unsigned(ago_ms)),
+    for (row, state_start) in rows.iter_mut().zip(state_starts) {
+        let unix_ms = state_start.and_then(|state_start| match state_start {
+            StateStart::Revision(revision) => *times.get(&revision)?,
+            StateStart::AgoMs(ago_ms) => Some(now.saturating_sub_unsigned(ago_ms)),
         });
         row.since = unix_ms.map(date);
     }

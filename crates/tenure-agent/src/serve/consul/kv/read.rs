@@ -1,7 +1,8 @@
 //! Queries of `/v1/kv/`. Ordinary keys come from the cluster, and the folder of a configuration set from the agent's copy.
 //!
-//! A key has the index of its last change. Deletions leave nothing behind, so the index of a list or of a missing key is a revision at
-//! which the answer was valid: the caller's own index if nothing has changed since, and else the current revision.
+//! Each response has an *index* (`X-Consul-Index`), which a blocking query sends back to wait for a change. The index of a key is the
+//! revision of its last change. Deleted keys leave no record, so a list or a missing key gets a revision at which the response was
+//! valid: the caller's own index if nothing has changed since, and otherwise the current revision.
 
 use std::{
     collections::HashSet,
@@ -14,7 +15,7 @@ use hyper::StatusCode;
 use tenure_client::{Get, KeyRange};
 
 use super::{
-    Pair, encoded_aside, key,
+    Pair, encode_without_blocking, key,
     sets::{self, PREFIX, Shown},
     with_revision,
 };
@@ -23,13 +24,13 @@ use crate::{
     names,
     serve::{
         consul::query::{Read, retryable, with_index},
+        consul_store::{Entry, Found, Selection, keys},
         context::Context,
         copies::sets::{Followed, exists},
         http::{
             access::Need,
             call::{Builder, Call, Response, content, encode, json},
         },
-        kv::{Entry, Found, Selection, keys},
         problem::{Problem, Result},
     },
 };
@@ -91,7 +92,7 @@ impl Query<'_> {
         let needs_cluster = self.sees_keys || !is_inside && self.selection.is_list();
         // During an outage, the copy answers unless it is known to be incomplete.
         let copy_suffices = || !self.read.is_consistent && !followed.has_keys.load(Ordering::Relaxed);
-        if needs_cluster && !is_set() && !(copy_suffices() && self.agent.pulse.failure().is_some()) {
+        if needs_cluster && !is_set() && !(copy_suffices() && self.agent.leader_poll.failure().is_some()) {
             match self.in_cluster().await {
                 Err(problem) if problem.is_forbidden() || problem.is_unavailable() && copy_suffices() => {}
                 Ok(_) if is_set() => {}
@@ -145,7 +146,7 @@ impl Query<'_> {
 
     /// Returns whether the answer may have changed after this revision. If not, another answer has, which the caller may wait for next.
     async fn change(&self, seen: i64) -> Result<bool> {
-        let (watches, mut any) = (&self.agent.kv.watches, self.agent.sets.any.subscribe());
+        let (watches, mut any) = (&self.agent.consul_store.watches, self.agent.sets.any.subscribe());
         let ListedSets { names, source } = self.listed_sets().await?;
         let copies = try_join_all(names.iter().map(|name| self.agent.sets.follow(name))).await?;
         let mut ranges = Vec::from_iter(source.map(|(range, _)| range));
@@ -172,7 +173,7 @@ impl Query<'_> {
     /// The ordinary keys, and the sets whose whole folder is in the list.
     async fn gather(&self) -> Result<Found> {
         let mut found = match self.sees_keys {
-            true => self.agent.kv.read(self.selection, self.read.is_stale).await?,
+            true => self.agent.consul_store.read(self.selection, self.read.is_stale).await?,
             false => Found { entries: Vec::new(), revision: 1 },
         };
         if let Some((_, followed)) = self.near.as_ref().filter(|_| !found.entries.is_empty()) {
@@ -184,7 +185,7 @@ impl Query<'_> {
         let ListedSets { names, source } = Box::pin(self.listed_sets()).await?;
         match source {
             _ if self.sees_keys => {}
-            Some((_, revision)) => found.revision = self.agent.kv.watches.note(revision),
+            Some((_, revision)) => found.revision = self.agent.consul_store.watches.note(revision),
             None if sets::range(self.selection.path()).is_none() => {}
             None => {
                 let text =
@@ -243,7 +244,7 @@ impl Query<'_> {
                 names.dedup();
                 json(&names)
             }
-            _ => encoded_aside(entries, pairs).await?,
+            _ => encode_without_blocking(entries, pairs).await?,
         })
     }
 }

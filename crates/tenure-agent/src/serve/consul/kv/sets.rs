@@ -16,9 +16,9 @@ use crate::{
     },
     names,
     serve::{
+        consul_store::{Entry, Operation, Selection},
         context::Context,
         copies::sets::{Followed, exists},
-        kv::{Entry, Operation, Selection},
         problem::{Problem, Result},
     },
 };

@@ -1,4 +1,5 @@
-//! The instances of all services, with their indexes and with the responses that were built from them.
+//! The data in the agent's copy of the service list: the instances, the indexes that blocking queries wait on, and cached HTTP
+//! responses.
 
 use std::{collections::BTreeMap, mem};
 

@@ -1,6 +1,6 @@
 //! Decides which process is listed if several register the same instance: a healthy one before a failing one, and then the newer one.
 
-/// What this process is to the instance.
+/// The position of this process among those that register the same instance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Role {
     /// It has not been listed yet, so it is newer than the process that is.

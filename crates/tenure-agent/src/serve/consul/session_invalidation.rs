@@ -1,4 +1,5 @@
-//! Ends the sessions of Consul that the cluster cannot end by itself: those whose node has left, and those whose checks fail.
+//! Invalidates Consul sessions whose node (agent) has stopped, or whose health checks fail, by revoking their leases. Each agent runs
+//! this in the background. It covers the cases in which the cluster does not end the lease by itself.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -10,18 +11,20 @@ use std::{
 use tenure_client::{LeaseId, leases::LEASES_PER_REQUEST_MAX};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::{context::Context, kv::keys, problem::Result};
-use crate::services::CheckStatus;
+use crate::{
+    serve::{consul_store::keys, context::Context, problem::Result},
+    services::CheckStatus,
+};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The reason for the end of a lease has at most 256 bytes.
+/// The ID of a check is truncated to this length, so that the reason for a revoke fits into `tenure_client::limits::TEXT_BYTES_MAX`.
 const ID_CHARS_MAX: usize = 50;
 
-/// How often the records of lock delays are removed that nobody has needed, and all sessions are compared with the nodes.
+/// How often unused lock delays are cleaned up, and all sessions are compared with the list of nodes.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(agent: Arc<Context>) {
+pub(in crate::serve) async fn run(agent: Arc<Context>) {
     tokio::join!(repeat(&agent, sweep), repeat(&agent, watch_checks));
 }
 
@@ -53,9 +56,9 @@ async fn watch_checks(agent: &Context) -> Result<Infallible> {
                 Some(CheckStatus::Critical) => Some(format!("its check {id:.ID_CHARS_MAX$} is critical")),
                 Some(_) => None,
             });
-            reason
-                .into_iter()
-                .for_each(|reason| failed.entry(reason).or_default().push(LeaseId(session.lease)));
+            if let Some(reason) = reason {
+                failed.entry(reason).or_default().push(LeaseId(session.lease));
+            }
         }
         for (reason, leases) in failed {
             end(agent, &leases, &reason).await?;
@@ -68,7 +71,8 @@ async fn watch_checks(agent: &Context) -> Result<Infallible> {
     }
 }
 
-/// Only the first node does this, so that the work does not grow with the number of agents.
+/// Ends the sessions of nodes that have left, and cleans up lock delays. Only the first node in the list does this, so that the work
+/// does not grow with the number of agents.
 async fn sweep(agent: &Context) -> Result<Infallible> {
     let (mut list, mut timer) = (agent.nodes.list.subscribe(), interval(SWEEP_EVERY));
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -79,7 +83,7 @@ async fn sweep(agent: &Context) -> Result<Infallible> {
         let live: HashSet<_> = list.borrow_and_update().iter().map(|node| node.lease).collect();
         let is_first = agent.nodes.is_first();
         if is_first && swept.is_none_or(|before| !before.is_subset(&live)) {
-            let left = agent.kv.sessions_without_node().await?;
+            let left = agent.consul_store.sessions_without_node().await?;
             end(agent, &left, "the agent of its node has stopped").await?;
         }
         swept = is_first.then_some(live);
@@ -87,7 +91,7 @@ async fn sweep(agent: &Context) -> Result<Infallible> {
             _ = list.changed() => {}
             _ = own.changed() => {}
             _ = timer.tick() => if is_first {
-                agent.kv.sweep_delays().await?;
+                agent.consul_store.sweep_delays().await?;
                 // A node may have joined and left between two copies of the list.
                 swept = None;
             },

@@ -4,7 +4,8 @@ use std::{collections::HashSet, fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Serialize, Serializer};
 use tenure_client::{
-    ClientError, Compare, Get, KeyRange, LeaseId, Put, Txn, kv::records, leases::NewLease, mvccpb::KeyValue,
+    ClientError, Compare, Get, KeyRange, LeaseId, Put, Txn, kv::records, leases::NewLease,
+    limits::TEXT_BYTES_MAX, mvccpb::KeyValue,
 };
 use tonic::Code;
 
@@ -20,9 +21,6 @@ const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// Consul shortens longer delays too.
 const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
-
-/// The server's limit for the holder of a lease.
-const HOLDER_BYTES_MAX: usize = 256;
 
 /// A UUID. Its first half is the ID of the lease, and the rest is random.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,7 +88,7 @@ impl Store {
         // A child with a TTL would expire at the deadline that its parent had at its last renewal.
         let parent = terms.node_lease.filter(|_| lifespan.is_none());
         let mut holder = format!("consul session on {}: {}", terms.node, terms.name);
-        while holder.len() > HOLDER_BYTES_MAX {
+        while holder.len() > TEXT_BYTES_MAX {
             holder.pop();
         }
         let grant = |parent: Option<i64>| {

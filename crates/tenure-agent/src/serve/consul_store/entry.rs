@@ -1,4 +1,5 @@
-//! A key of Consul, and how it is read from the records of the cluster.
+//! An *entry* of Consul's KV store: a key with its value, flags and lock. It is decoded from up to three keys of the cluster, its
+//! *records*.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

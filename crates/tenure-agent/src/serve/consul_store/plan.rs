@@ -1,4 +1,5 @@
-//! What Consul's operations do to keys. It works on records that were read before, and sends nothing.
+//! Computes the writes and results of Consul's KV operations, without I/O. `write.rs` reads a snapshot of the keys, gets a plan from
+//! here, and commits it.
 
 use std::collections::BTreeMap;
 

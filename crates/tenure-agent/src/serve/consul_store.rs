@@ -1,4 +1,7 @@
-//! Consul's KV store and sessions, as keys and leases of the cluster. The agent answers from no copy of them.
+//! Stores Consul's keys and sessions as keys and leases of the cluster. Reads go to the cluster, and never to a cache.
+//!
+//! An *entry* is one key as Consul's clients see it. It is stored in several *records*, which are keys of the cluster; see `keys.rs`.
+//! The HTTP routes are in `consul/`. This module is separate, because `api/`, `context.rs` and `nodes.rs` use it too.
 //!
 //! docs/internals/decisions/0028-consul-keys.md explains the design.
 
@@ -17,7 +20,7 @@ use std::sync::Arc;
 
 use tenure_client::Client;
 
-use self::{batches::Lane, recent::Recent, watches::Watches};
+use self::{batches::BatchingClient, recent::Recent, watches::Watches};
 pub(super) use self::{
     entry::Entry,
     plan::{Operation, Refusal, Verb},
@@ -27,9 +30,9 @@ pub(super) use self::{
 
 pub(super) struct Store {
     client: Client,
-    usual: Lane,
-    /// The cluster's rate limit does not refuse these requests.
-    releases: Lane,
+    usual: BatchingClient,
+    /// For releases of locks, which the cluster's rate limit does not refuse.
+    releases: BatchingClient,
     recent: Recent,
     pub(super) watches: Arc<Watches>,
 }
@@ -37,8 +40,8 @@ pub(super) struct Store {
 impl Store {
     pub(super) fn new(client: Client) -> Store {
         Store {
-            usual: Lane::new(client.clone()),
-            releases: Lane::new(client.for_releases()),
+            usual: BatchingClient::new(client.clone()),
+            releases: BatchingClient::new(client.for_releases()),
             recent: Recent::default(),
             watches: Watches::new(client.clone()),
             client,

@@ -1,4 +1,4 @@
-//! Finds where the current state of an instance began. Its value has no time, so this reads the history of its keys.
+//! Finds when a service instance entered its current state. Its value has no timestamp, so this reads the history of its keys.
 
 use tenure_client::{
     Client, ClientError, Get, Reason, Txn, kv::records, leases::ListRequest, mvccpb::KeyValue,
@@ -17,17 +17,17 @@ const READS_PER_TXN: usize = 64;
 const VERSIONS_MAX: usize = 8;
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Onset {
+pub(crate) enum StateStart {
     Revision(i64),
     /// An instance becomes late without a revision.
     AgoMs(u64),
 }
 
-/// The onset for each instance. That of a healthy or critical one is the last change of its health.
-pub(crate) async fn onsets(
+/// Returns when each instance entered its state. For a healthy or critical instance, that is the last change of its health.
+pub(crate) async fn state_starts(
     client: &Client,
     instances: &[Instance],
-) -> Result<Vec<Option<Onset>>, ClientError> {
+) -> Result<Vec<Option<StateStart>>, ClientError> {
     let mut keys = read(client, instances.iter().map(|one| Get::key(key_of_state(one))).collect()).await?;
     go_back(client, instances, &mut keys).await?;
     let late = instances.iter().zip(&keys).filter(|(one, _)| one.state == State::Late);
@@ -37,15 +37,15 @@ pub(crate) async fn onsets(
     } else {
         rows(client, ListRequest { ids, ..ListRequest::default() }).await?
     };
-    let onset = |(one, key): (&Instance, &KeyValue)| match one.state {
+    let state_start = |(one, key): (&Instance, &KeyValue)| match one.state {
         State::Late => {
-            leases.iter().find(|lease| lease.id == key.lease).map(|lease| Onset::AgoMs(lease.late_ms))
+            leases.iter().find(|lease| lease.id == key.lease).map(|lease| StateStart::AgoMs(lease.late_ms))
         }
         _ if key.version == 0 => None,
-        State::Maintenance => Some(Onset::Revision(key.create_revision)),
-        State::Healthy | State::Critical => Some(Onset::Revision(key.mod_revision)),
+        State::Maintenance => Some(StateStart::Revision(key.create_revision)),
+        State::Healthy | State::Critical => Some(StateStart::Revision(key.mod_revision)),
     };
-    Ok(instances.iter().zip(&keys).map(onset).collect())
+    Ok(instances.iter().zip(&keys).map(state_start).collect())
 }
 
 fn key_of_state(instance: &Instance) -> String {

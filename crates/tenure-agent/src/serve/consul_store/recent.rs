@@ -1,5 +1,5 @@
-//! The records of locks and sessions that the agent has last seen. They may be outdated, so they never answer a request. A write that is
-//! planned from them needs no read, and its conditions fail if they are wrong.
+//! Caches the Consul locks and sessions that the agent has seen last, so that acquiring or releasing a lock needs no read. The cache
+//! may be outdated, so it never answers a read. A write that is based on outdated records fails its comparisons.
 
 use std::{
     collections::HashMap,
@@ -25,7 +25,7 @@ pub(super) struct Recent {
 }
 
 /// While it exists, other writers of the key wait in [`Recent::take_lock`]. Only one of them can get a lock, so the others need only read.
-pub(super) type Turn = OwnedMutexGuard<Records>;
+pub(super) type RecordsGuard = OwnedMutexGuard<Records>;
 
 impl Recent {
     /// Takes note of the records of an entry, if it has more than a value.
@@ -46,10 +46,10 @@ impl Recent {
         }
     }
 
-    pub(super) async fn take_lock(&self, key: &str) -> Option<(Vec<KeyValue>, Turn)> {
+    pub(super) async fn take_lock(&self, key: &str) -> Option<(Vec<KeyValue>, RecordsGuard)> {
         let known = Arc::clone(with_room(&self.locks).get(key)?);
-        let mut turn = known.lock_owned().await;
-        Some((turn.take()?, turn))
+        let mut guard = known.lock_owned().await;
+        Some((guard.take()?, guard))
     }
 
     pub(super) fn session(&self, key: &str) -> Option<KeyValue> {

@@ -1,6 +1,7 @@
-//! Where Consul's keys, sessions and nodes are in the cluster.
+//! Builds the keys under which the cluster stores Consul's keys, sessions and nodes.
 //!
-//! What Consul knows about a key besides its value is in keys that directly follow it. So one range reads, watches or deletes all of it.
+//! The flags and the lock holder of a Consul key are in keys that sort directly after its value. So one range reads, watches or deletes
+//! all of them.
 
 use bytes::Bytes;
 use tenure_client::KeyRange;
@@ -32,7 +33,7 @@ pub(in crate::serve) fn held_through(stored: &[u8]) -> Option<&str> {
     str::from_utf8(stored).ok()?.strip_prefix(VALUES)?.strip_suffix(HOLDER)
 }
 
-/// The value and all that is beside it.
+/// The range with the value, the metadata and the lock holder of a Consul key.
 pub(in crate::serve) fn entry(key: &str) -> KeyRange {
     KeyRange::between(value(key), beside(key, "\u{1}"))
 }

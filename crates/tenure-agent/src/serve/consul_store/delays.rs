@@ -1,7 +1,7 @@
-//! Lock delays: after the session that held a key has ended, nobody gets the key for some time.
+//! Consul's lock delay: after the session that held a key has ended, no session can acquire the key for some time.
 //!
-//! An acquisition leaves a record without a lease, and a release deletes it. Whoever finds the record of an ended session attaches it to a
-//! lease for the rest of the delay.
+//! Acquiring a key writes a delay record without a lease, and releasing the key deletes it. An agent that finds the record of an ended
+//! session attaches it to a lease that lasts for the rest of the delay.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -11,15 +11,13 @@ use tenure_client::{
     Compare, Delete, Get, KeyRange, Put, Txn,
     etcdserverpb::RequestOp,
     leases::{Lease, ListRequest, NewLease},
+    limits::TTL_MS_MIN,
     mvccpb::KeyValue,
 };
 use tokio::time::sleep;
 
 use super::{Store, keys::DELAYS, session::Session};
 use crate::serve::problem::Result;
-
-/// No lease is shorter.
-const LEASE_MS_MIN: u64 = 100;
 
 /// How many delays a sweep handles at a time.
 const PAGE_LEN: i64 = 100;
@@ -80,7 +78,7 @@ impl Store {
 
     async fn start_delay(&self, record: &KeyValue, rest_ms: u64) -> Result<()> {
         let key = &record.key;
-        let change: RequestOp = if rest_ms < LEASE_MS_MIN {
+        let change: RequestOp = if rest_ms < TTL_MS_MIN {
             sleep(Duration::from_millis(rest_ms)).await;
             Delete::key(key.clone()).into()
         } else {

@@ -1,4 +1,4 @@
-//! Reads keys and lists of keys.
+//! Reads single keys and prefixes (*trees*) of Consul's KV store from the cluster.
 
 use hyper::StatusCode;
 use tenure_client::{Get, KeyRange, etcdserverpb::RangeResponse, kv::records, mvccpb::KeyValue};

@@ -1,4 +1,5 @@
-//! Shows the agent the stage of one of its instances. A channel and a task for each instance would take six times the memory.
+//! A shared cell through which a registration reports its [`Stage`], such as registered or retrying, to the agent. Changed cells join
+//! one queue. A channel and a task for each instance would take six times the memory.
 
 use std::{
     mem,
@@ -9,15 +10,15 @@ use tokio::sync::{Notify, mpsc};
 
 use super::status::Stage;
 
-/// The gauges that need the agent's attention. Each is in the queue at most once.
-pub(crate) type GaugeQueue = mpsc::UnboundedSender<Arc<Gauge>>;
+/// The cells that the agent must look at. Each is in the queue at most once.
+pub(crate) type StageQueue = mpsc::UnboundedSender<Arc<StageCell>>;
 
-pub(crate) struct Gauge {
+pub(crate) struct StageCell {
     /// The agent's name for the instance.
     pub(crate) key: Box<str>,
     state: Mutex<State>,
     changed: Notify,
-    queue: GaugeQueue,
+    queue: StageQueue,
 }
 
 #[derive(Default)]
@@ -26,16 +27,16 @@ struct State {
     is_queued: bool,
 }
 
-impl Gauge {
-    pub(crate) fn new(key: &str, queue: GaugeQueue) -> Arc<Gauge> {
-        Arc::new(Gauge { key: key.into(), state: Mutex::default(), changed: Notify::new(), queue })
+impl StageCell {
+    pub(crate) fn new(key: &str, queue: StageQueue) -> Arc<StageCell> {
+        Arc::new(StageCell { key: key.into(), state: Mutex::default(), changed: Notify::new(), queue })
     }
 
     pub(crate) fn stage(&self) -> Stage {
         self.state().stage.clone()
     }
 
-    /// Like [`Gauge::stage`], for the reader of the queue. The next change queues the gauge again.
+    /// Like [`StageCell::stage`], for the reader of the queue. The next change queues the cell again.
     pub(crate) fn take(&self) -> Stage {
         let mut state = self.state();
         state.is_queued = false;

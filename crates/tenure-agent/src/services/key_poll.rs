@@ -1,6 +1,7 @@
-//! Finds out when the keys of registered instances change. One request covers many instances of a process.
+//! Polls the keys of this process's service instances, so that their registrations can repair keys that were changed or deleted. One
+//! request covers many instances.
 //!
-//! It asks regularly instead of watching: a watch reports no change when a cluster continues with older data.
+//! A watch would not do: it reports no change when a cluster is restored from older data.
 
 use std::{
     mem,
@@ -12,13 +13,13 @@ use futures_util::FutureExt;
 use tenure_client::{Client, Compare, Txn};
 use tokio::{sync::oneshot, time};
 
-const AUDIT_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The default of `--max-txn-ops`.
 const TXN_KEYS_MAX: usize = 128;
 
 #[derive(Clone)]
-pub(super) struct Audit {
+pub(super) struct KeyPoll {
     client: Client,
     /// `None` while no task runs. Each pass removes the keys for which nobody waits.
     expected: Arc<Mutex<Option<Vec<Expected>>>>,
@@ -31,9 +32,9 @@ struct Expected {
     waiter: oneshot::Sender<()>,
 }
 
-impl Audit {
-    pub(super) fn new(client: Client) -> Audit {
-        Audit { client, expected: Arc::default() }
+impl KeyPoll {
+    pub(super) fn new(client: Client) -> KeyPoll {
+        KeyPoll { client, expected: Arc::default() }
     }
 
     /// Waits until the cluster does not confirm that the key has this revision, which is 0 for a missing key. It may return without a change.
@@ -49,7 +50,7 @@ impl Audit {
 
     async fn run(self) {
         loop {
-            time::sleep(AUDIT_EVERY).await;
+            time::sleep(POLL_INTERVAL).await;
             let Some(mut rest) = self.take() else { return };
             while !rest.is_empty() {
                 let batch = rest.split_off(rest.len().saturating_sub(TXN_KEYS_MAX));

@@ -1,4 +1,5 @@
-//! Asks the cluster regularly who leads it. Routes without a token answer from this, so their callers cause no requests to the cluster.
+//! Polls the cluster for its leader, which also shows whether the cluster is available. Routes that need no token answer from the last
+//! result, so anonymous callers cause no requests to the cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +11,7 @@ use crate::serve::problem::{Problem, Result};
 const PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
 
-pub(in crate::serve) struct Pulse {
+pub(in crate::serve) struct LeaderPoll {
     client: Client,
     /// `None` until the first attempt has ended.
     members: watch::Sender<Option<Result<Members>>>,
@@ -23,9 +24,9 @@ struct Members {
     voters: Vec<String>,
 }
 
-impl Pulse {
-    pub(in crate::serve) fn new(client: Client) -> Pulse {
-        Pulse { client, members: watch::Sender::new(None) }
+impl LeaderPoll {
+    pub(in crate::serve) fn new(client: Client) -> LeaderPoll {
+        LeaderPoll { client, members: watch::Sender::new(None) }
     }
 
     /// The `host:port` of the leader.

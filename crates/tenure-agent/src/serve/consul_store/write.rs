@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::{
     Store,
-    batches::{Lane, all_records, grouped, revision, txn},
+    batches::{BatchingClient, all_records, grouped, revision, txn},
     delays::Delay,
     entry::{Entry, Meta},
     keys::{self, HOLDER, META, SESSIONS},
@@ -48,8 +48,8 @@ impl Store {
             let trees = if is_read_only { tree_reads(operations) } else { Vec::new() };
             let reads = [key_reads(operations), trees].concat();
             let response = match batched_key(operations) {
-                Some(_) => self.lane(operations).reads.read(reads).await?,
-                None => self.lane(operations).client.txn(txn(grouped(reads))).await?,
+                Some(_) => self.client_for(operations).reads.read(reads).await?,
+                None => self.client_for(operations).client.txn(txn(grouped(reads))).await?,
             };
             let read_at = revision(&response);
             let snapshot = snapshot(all_records(response));
@@ -94,7 +94,7 @@ impl Store {
         let [Operation { verb: Verb::Lock | Verb::Unlock, key, session, .. }] = operations else {
             return Ok(None);
         };
-        let Some((mut records, _turn)) = self.recent.take_lock(key).await else { return Ok(None) };
+        let Some((mut records, _guard)) = self.recent.take_lock(key).await else { return Ok(None) };
         records.extend(session.parse().ok().and_then(|id: SessionId| self.recent.session(&id.key())));
         let snapshot = snapshot(records);
         let plan = Plan::of(operations, &snapshot, i64::MAX);
@@ -129,7 +129,7 @@ impl Store {
         }
     }
 
-    fn lane(&self, operations: &[Operation]) -> &Lane {
+    fn client_for(&self, operations: &[Operation]) -> &BatchingClient {
         if operations.iter().any(|operation| operation.verb == Verb::Unlock) {
             &self.releases
         } else {
@@ -139,8 +139,8 @@ impl Store {
 
     async fn write(&self, txn: Txn, operations: &[Operation]) -> Result<TxnResponse> {
         match batched_key(operations) {
-            Some(key) => self.lane(operations).writes.write(txn, key).await,
-            None => Ok(self.lane(operations).client.txn(txn).await?),
+            Some(key) => self.client_for(operations).writes.write(txn, key).await,
+            None => Ok(self.client_for(operations).client.txn(txn).await?),
         }
     }
 
@@ -193,7 +193,8 @@ fn tree_reads(operations: &[Operation]) -> Vec<RequestOp> {
         .collect()
 }
 
-/// They hold if a new snapshot would give the same plan. Each write to an entry writes its value and its holder, so one of them suffices.
+/// Builds the comparisons that fail if a key has changed since the read. Each write to an entry writes both its value and its holder,
+/// so comparing one of them is enough.
 fn conditions(operations: &[Operation], snapshot: &Snapshot, read_at: i64) -> Vec<Compare> {
     let is_unchanged = |key| {
         let witness = Some(keys::beside(key, HOLDER)).filter(|holder| snapshot.contains_key(holder));
@@ -203,7 +204,8 @@ fn conditions(operations: &[Operation], snapshot: &Snapshot, read_at: i64) -> Ve
     };
     let mut conditions: Vec<_> =
         keys_of(operations, |verb| !verb.is_for_tree()).into_iter().map(is_unchanged).collect();
-    // Another session may have come and gone with the key. One range needs only one of the conditions that servers allow.
+    // Another session may have acquired the key and ended since the read, which leaves a lock delay. One comparison covers the whole
+    // range, because servers limit the number of comparisons.
     let locks = lock_keys(operations);
     if let Some((first, last)) = locks.first().zip(locks.last()) {
         let after_last = [&keys::delay(last)[..], b"\0"].concat();

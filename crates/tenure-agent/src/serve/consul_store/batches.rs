@@ -1,5 +1,5 @@
-//! Sends the small reads or transactions that arrive during a request together in the next one. A request costs agent and server much more
-//! CPU time than one more key in it.
+//! Batches small reads and transactions of Consul's KV store. Those that arrive while a request to the cluster is in flight are sent
+//! together in the next one. A request costs much more CPU time than one more key in it.
 
 use std::{
     collections::VecDeque,
@@ -22,15 +22,15 @@ const OPERATIONS_MAX: usize = 128;
 const GROUP_LEN_MAX: usize = 40;
 
 /// A client with its batches.
-pub(super) struct Lane {
+pub(super) struct BatchingClient {
     pub(super) client: Client,
     pub(super) reads: Arc<Batches>,
     pub(super) writes: Arc<Batches>,
 }
 
-impl Lane {
-    pub(super) fn new(client: Client) -> Lane {
-        Lane { reads: Batches::new(client.clone()), writes: Batches::new(client.clone()), client }
+impl BatchingClient {
+    pub(super) fn new(client: Client) -> BatchingClient {
+        BatchingClient { reads: Batches::new(client.clone()), writes: Batches::new(client.clone()), client }
     }
 }
 
