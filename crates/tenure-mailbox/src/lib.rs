@@ -34,7 +34,7 @@ pub enum Nothing {
 }
 
 pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
-    let letters = Letters {
+    let inbox = Inbox {
         messages: VecDeque::new(),
         sleep: Sleep::Awake,
         has_senders: true,
@@ -44,7 +44,7 @@ pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
         needs_receiver: false,
     };
     let shared = Arc::new(Shared {
-        letters: Mutex::new(letters),
+        inbox: Mutex::new(inbox),
         came: Condvar::new(),
         #[cfg(feature = "simulation")]
         task: std::sync::OnceLock::new(),
@@ -54,14 +54,14 @@ pub fn mailbox<T>() -> (Sender<T>, Receiver<T>) {
 }
 
 struct Shared<T> {
-    letters: Mutex<Letters<T>>,
+    inbox: Mutex<Inbox<T>>,
     came: Condvar,
     /// Set if the receiver is a task instead of a thread.
     #[cfg(feature = "simulation")]
     task: std::sync::OnceLock<std::task::Waker>,
 }
 
-struct Letters<T> {
+struct Inbox<T> {
     messages: VecDeque<T>,
     sleep: Sleep,
     has_senders: bool,
@@ -97,8 +97,8 @@ impl<T> Shared<T> {
         self.came.notify_one();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Letters<T>> {
-        self.letters.lock().expect("nobody panics while moving messages")
+    fn lock(&self) -> MutexGuard<'_, Inbox<T>> {
+        self.inbox.lock().expect("nobody panics while moving messages")
     }
 }
 
@@ -123,18 +123,18 @@ impl<T> Sender<T> {
 
     fn put(&self, message: T, delay_max: Option<Duration>) -> Result<(), Gone> {
         let Senders(shared) = &*self.0;
-        let mut letters = shared.lock();
-        if !letters.has_receiver {
+        let mut inbox = shared.lock();
+        if !inbox.has_receiver {
             return Err(Gone);
         }
-        letters.messages.push_back(message);
-        letters.needs_receiver = true;
-        let wakes = letters.sleep.is_longer(delay_max);
+        inbox.messages.push_back(message);
+        inbox.needs_receiver = true;
+        let wakes = inbox.sleep.is_longer(delay_max);
         if wakes {
             // Later senders need not wake the receiver again.
-            letters.sleep = Sleep::Awake;
+            inbox.sleep = Sleep::Awake;
         }
-        drop(letters);
+        drop(inbox);
         if wakes {
             shared.wake();
         }
@@ -187,22 +187,22 @@ impl<T> Receiver<T> {
             return Ok(message);
         }
         let Shared { came, .. } = &*self.shared;
-        let mut letters = self.shared.lock();
+        let mut inbox = self.shared.lock();
         if timeout != Some(Duration::ZERO) {
-            let is_silent = |letters: &mut Letters<T>| letters.messages.is_empty() && letters.has_senders;
-            letters.sleep = sleep;
+            let is_silent = |inbox: &mut Inbox<T>| inbox.messages.is_empty() && inbox.has_senders;
+            inbox.sleep = sleep;
             let waited = match timeout {
                 Some(timeout) => {
-                    came.wait_timeout_while(letters, timeout, is_silent).map(|(letters, _)| letters).ok()
+                    came.wait_timeout_while(inbox, timeout, is_silent).map(|(inbox, _)| inbox).ok()
                 }
-                None => came.wait_while(letters, is_silent).ok(),
+                None => came.wait_while(inbox, is_silent).ok(),
             };
-            letters = waited.expect("nobody panics while moving messages");
-            letters.sleep = Sleep::Awake;
+            inbox = waited.expect("nobody panics while moving messages");
+            inbox.sleep = Sleep::Awake;
         }
-        std::mem::swap(&mut letters.messages, &mut self.taken);
-        let nothing = if letters.has_senders { Nothing::Yet } else { Nothing::Ever };
-        drop(letters);
+        std::mem::swap(&mut inbox.messages, &mut self.taken);
+        let nothing = if inbox.has_senders { Nothing::Yet } else { Nothing::Ever };
+        drop(inbox);
         self.taken.pop_front().ok_or(nothing)
     }
 }
@@ -217,10 +217,10 @@ impl<T> Iterator for Receiver<T> {
 
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
-        let mut letters = self.shared.lock();
-        letters.has_receiver = false;
-        let unread = std::mem::take(&mut letters.messages);
-        drop(letters);
+        let mut inbox = self.shared.lock();
+        inbox.has_receiver = false;
+        let unread = std::mem::take(&mut inbox.messages);
+        drop(inbox);
         // Dropped outside the lock, because the destructor of a message can run any code.
         drop(unread);
     }

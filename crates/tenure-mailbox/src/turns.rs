@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
-use crate::{Gone, Letters, Receiver, Sender, Senders, Shared, Sleep};
+use crate::{Gone, Inbox, Receiver, Sender, Senders, Shared, Sleep};
 
 /// After this time, a sender starts no further turn, and returns to its own work.
 const STAND_IN_MAX: Duration = Duration::from_micros(500);
@@ -46,23 +46,23 @@ impl<T> Loop<T> {
     fn turn<'a>(
         &mut self,
         shared: &'a Shared<T>,
-        mut letters: MutexGuard<'a, Letters<T>>,
-    ) -> MutexGuard<'a, Letters<T>> {
-        (letters.sleep, letters.needs_receiver) = (Sleep::Awake, false);
-        self.taken.append(&mut letters.messages);
+        mut inbox: MutexGuard<'a, Inbox<T>>,
+    ) -> MutexGuard<'a, Inbox<T>> {
+        (inbox.sleep, inbox.needs_receiver) = (Sleep::Awake, false);
+        self.taken.append(&mut inbox.messages);
         self.load = self.taken.len().max(self.load * 3 / 4);
-        drop(letters);
+        drop(inbox);
         self.pause = self.turns.turn(&mut self.taken);
         shared.lock()
     }
 
-    fn needs_receiver(&self, letters: &Letters<T>) -> bool {
-        self.pause.is_none() || letters.needs_receiver || self.load.max(letters.messages.len()) >= BUSY_LOAD
+    fn needs_receiver(&self, inbox: &Inbox<T>) -> bool {
+        self.pause.is_none() || inbox.needs_receiver || self.load.max(inbox.messages.len()) >= BUSY_LOAD
     }
 
     /// The pause that begins now, if there is nothing to do.
-    fn rest(&self, letters: &Letters<T>, now: Instant) -> Option<Pause> {
-        self.pause.filter(|pause| now < pause.until && self.taken.is_empty() && letters.messages.is_empty())
+    fn rest(&self, inbox: &Inbox<T>, now: Instant) -> Option<Pause> {
+        self.pause.filter(|pause| now < pause.until && self.taken.is_empty() && inbox.messages.is_empty())
     }
 }
 
@@ -71,20 +71,20 @@ impl<T> Receiver<T> {
     pub fn run(mut self, turns: Box<dyn Turns<T>>) {
         let mut own = Loop { turns, taken: std::mem::take(&mut self.taken), load: 0, pause: None };
         let shared = &*self.shared;
-        let mut letters = own.turn(shared, shared.lock());
+        let mut inbox = own.turn(shared, shared.lock());
         while own.pause.is_some() {
-            if let Some(pause) = own.rest(&letters, Instant::now()) {
-                if !letters.has_senders {
+            if let Some(pause) = own.rest(&inbox, Instant::now()) {
+                if !inbox.has_senders {
                     break;
                 }
-                (letters.sleep, letters.alarm, letters.idle) = (Sleep::Asleep(pause.delay), None, Some(own));
-                (letters, own) = sleep(shared, letters);
+                (inbox.sleep, inbox.alarm, inbox.idle) = (Sleep::Asleep(pause.delay), None, Some(own));
+                (inbox, own) = sleep(shared, inbox);
             }
             if own.pause.is_some() {
-                letters = own.turn(shared, letters);
+                inbox = own.turn(shared, inbox);
             }
         }
-        drop(letters);
+        drop(inbox);
         own.turns.finish();
     }
 }
@@ -92,23 +92,23 @@ impl<T> Receiver<T> {
 /// Returns the loop when it is in the mailbox, and needs a turn on this thread.
 fn sleep<'a, T>(
     shared: &'a Shared<T>,
-    mut letters: MutexGuard<'a, Letters<T>>,
-) -> (MutexGuard<'a, Letters<T>>, Loop<T>) {
+    mut inbox: MutexGuard<'a, Inbox<T>>,
+) -> (MutexGuard<'a, Inbox<T>>, Loop<T>) {
     loop {
         let now = Instant::now();
-        let until = letters.idle.as_ref().and_then(|idle| idle.pause).map(|pause| pause.until);
+        let until = inbox.idle.as_ref().and_then(|idle| idle.pause).map(|pause| pause.until);
         let is_needed =
-            letters.sleep == Sleep::Awake || !letters.has_senders || until.is_none_or(|until| until <= now);
-        if let Some(own) = letters.idle.take_if(|_| is_needed) {
-            return (letters, own);
+            inbox.sleep == Sleep::Awake || !inbox.has_senders || until.is_none_or(|until| until <= now);
+        if let Some(own) = inbox.idle.take_if(|_| is_needed) {
+            return (inbox, own);
         }
         // An alarm that is too early stays. Otherwise, each request that has a timeout would wake this thread to set it again.
-        letters.alarm = letters.alarm.filter(|alarm| now < *alarm).or(until);
-        let woken = match letters.alarm {
-            Some(alarm) => shared.came.wait_timeout(letters, alarm - now).map(|(letters, _)| letters).ok(),
-            None => shared.came.wait(letters).ok(),
+        inbox.alarm = inbox.alarm.filter(|alarm| now < *alarm).or(until);
+        let woken = match inbox.alarm {
+            Some(alarm) => shared.came.wait_timeout(inbox, alarm - now).map(|(inbox, _)| inbox).ok(),
+            None => shared.came.wait(inbox).ok(),
         };
-        letters = woken.expect("nobody panics while moving messages");
+        inbox = woken.expect("nobody panics while moving messages");
     }
 }
 
@@ -121,19 +121,19 @@ impl<T> Sender<T> {
         delay_max: Option<Duration>,
     ) -> Result<(), Gone> {
         let Senders(shared) = &*self.0;
-        let mut letters = shared.lock();
-        if !letters.has_receiver {
+        let mut inbox = shared.lock();
+        if !inbox.has_receiver {
             return Err(Gone);
         }
-        letters.messages.extend(messages);
-        if !letters.sleep.is_longer(delay_max) {
+        inbox.messages.extend(messages);
+        if !inbox.sleep.is_longer(delay_max) {
             return Ok(());
         }
-        let wakes = match letters.idle.take() {
-            Some(borrowed) => stand_in(shared, letters, borrowed),
+        let wakes = match inbox.idle.take() {
+            Some(borrowed) => stand_in(shared, inbox, borrowed),
             None => {
-                letters.sleep = Sleep::Awake;
-                drop(letters);
+                inbox.sleep = Sleep::Awake;
+                drop(inbox);
                 true
             }
         };
@@ -147,22 +147,22 @@ impl<T> Sender<T> {
 /// Runs turns, and puts the loop back. Returns whether the receiver must wake up.
 fn stand_in<'a, T>(
     shared: &'a Shared<T>,
-    mut letters: MutexGuard<'a, Letters<T>>,
+    mut inbox: MutexGuard<'a, Inbox<T>>,
     mut borrowed: Loop<T>,
 ) -> bool {
     let (mut now, mut rest) = (Instant::now(), None);
     let end = now + STAND_IN_MAX;
-    while rest.is_none() && !borrowed.needs_receiver(&letters) && now < end {
-        letters = borrowed.turn(shared, letters);
+    while rest.is_none() && !borrowed.needs_receiver(&inbox) && now < end {
+        inbox = borrowed.turn(shared, inbox);
         now = Instant::now();
-        rest = borrowed.rest(&letters, now);
+        rest = borrowed.rest(&inbox, now);
     }
-    letters.idle = Some(borrowed);
-    letters.sleep = rest.map_or(Sleep::Awake, |pause| Sleep::Asleep(pause.delay));
+    inbox.idle = Some(borrowed);
+    inbox.sleep = rest.map_or(Sleep::Awake, |pause| Sleep::Asleep(pause.delay));
     let Some(Pause { until, .. }) = rest else { return true };
-    let is_earlier = letters.alarm.is_none_or(|alarm| until < alarm);
+    let is_earlier = inbox.alarm.is_none_or(|alarm| until < alarm);
     if is_earlier {
-        letters.alarm = Some(until);
+        inbox.alarm = Some(until);
     }
     is_earlier
 }

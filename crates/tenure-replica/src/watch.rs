@@ -31,7 +31,7 @@ use tenure_state::effort::Effort;
 use tenure_state::ids::{Nanos, Revision};
 
 use self::catch_up::Scan;
-use self::group::{Groups, Wish};
+use self::group::{Groups, EventFilter};
 use self::index::GroupKey;
 use self::publish::Publishing;
 use self::run::Run;
@@ -310,13 +310,13 @@ impl Hub {
             if create.id == 0 { on.draw_id(|id| self.by_id.contains_key(&(stream, id))) } else { create.id };
         on.watchers += 1;
 
-        let wish = Wish { puts: create.puts, deletes: create.deletes, prev: create.prev };
+        let filter = EventFilter { puts: create.puts, deletes: create.deletes, prev: create.prev };
         let start = Revision(create.start);
         let key = self.watchers.insert(Watcher {
             user,
             stream,
             id,
-            group: self.groups.join(&create.range, wish),
+            group: self.groups.join(&create.range, filter),
             sync_state: SyncState::Behind,
             start,
             next: if create.start == 0 { revision.next() } else { start },
@@ -423,7 +423,7 @@ impl Hub {
                 id: watcher.id,
                 revision: header.unwrap_or(part.last),
                 batch: part.batch,
-                prev: self.groups[watcher.group].wish.prev,
+                prev: self.groups[watcher.group].filter.prev,
                 bytes: part.bytes as usize,
             };
             out.push((watcher.stream, output));

@@ -122,7 +122,7 @@ impl State {
         }
         keys.sort_unstable();
         for key in keys {
-            self.bury(&key, draft);
+            self.add_tombstone(&key, draft);
             if self.bugs.has(Bug::KeysInTwoRevisions) {
                 draft.next_revision();
             }

@@ -165,11 +165,11 @@ impl State {
     /// Deletes a key. `record` is its current version.
     pub(crate) fn delete(&mut self, record: &Record, draft: &mut Draft) {
         self.move_key(&record.key, record.lease, LeaseId::NONE);
-        self.bury(&record.key, draft);
+        self.add_tombstone(&record.key, draft);
     }
 
     /// Deletes a key without detaching it, because its lease ends too.
-    pub(crate) fn bury(&mut self, key: &Bytes, draft: &mut Draft) {
+    pub(crate) fn add_tombstone(&mut self, key: &Bytes, draft: &mut Draft) {
         self.record(key, draft, |_, at| Record {
             key: key.clone(),
             value: Value::EMPTY,

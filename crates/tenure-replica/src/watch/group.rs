@@ -11,13 +11,13 @@ use super::slab::Slab;
 
 /// The options that all watchers of a group share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wish {
+pub(super) struct EventFilter {
     pub puts: bool,
     pub deletes: bool,
     pub prev: bool,
 }
 
-impl Wish {
+impl EventFilter {
     fn admits(self, record: &Record) -> bool {
         if record.is_tombstone() { self.deletes } else { self.puts }
     }
@@ -25,7 +25,7 @@ impl Wish {
 
 pub(super) struct Group {
     shape: Shape,
-    pub wish: Wish,
+    pub filter: EventFilter,
     /// The number of all watchers in this group, synced or not.
     watchers: u32,
     /// The synced watchers. Each knows its position here.
@@ -48,13 +48,13 @@ pub(super) struct Groups {
 
 impl Groups {
     /// Adds a watcher to its group. Creates the group if it does not exist.
-    pub(super) fn join(&mut self, range: &KeyRange, wish: Wish) -> GroupKey {
+    pub(super) fn join(&mut self, range: &KeyRange, filter: EventFilter) -> GroupKey {
         let shape = Shape::new(range);
-        let same = self.index.groups(&shape).iter().find(|group| self.groups[**group].wish == wish);
+        let same = self.index.groups(&shape).iter().find(|group| self.groups[**group].filter == filter);
         let key = match same {
             Some(key) => *key,
             None => {
-                let group = Group { shape: shape.clone(), wish, watchers: 0, synced: Vec::new(), scan: 0 };
+                let group = Group { shape: shape.clone(), filter, watchers: 0, synced: Vec::new(), scan: 0 };
                 let key = self.groups.insert(group);
                 self.index.insert(&shape, key);
                 key
@@ -97,8 +97,8 @@ impl Groups {
         let mut made = None;
         let looks = self.index.matches(&record.key, |key| {
             let group = &self.groups[key];
-            if is_selected(group) && group.wish.admits(record) {
-                runs.entry(key).or_default().push(made.get_or_insert_with(&event).clone(), group.wish.prev);
+            if is_selected(group) && group.filter.admits(record) {
+                runs.entry(key).or_default().push(made.get_or_insert_with(&event).clone(), group.filter.prev);
             }
         });
         effort.spend(effort::of_key(record.key.len()) + looks);

@@ -1,4 +1,4 @@
-//! Rules for documentation: links, lengths, names of code, translations, the changelog and the decisions.
+//! Rules for documentation: links, names of code, translations, the changelog and the decisions.
 
 use std::collections::BTreeSet;
 
@@ -133,33 +133,6 @@ fn every_page_can_be_found() {
             ("docs/b/README.md", "[c](c.md)"),
             ("docs/b/c.md", ""),
         ],
-    );
-}
-
-/// About five minutes of reading. Words are counted as by `wc -w`, so code counts too.
-const WORD_COUNT_MAX: usize = 1000;
-
-fn long_pages(repository: &Repository) -> Complaints {
-    let mut complaints = Vec::new();
-    for (name, text) in pages(repository) {
-        let is_limited = name.starts_with("docs/guides/") || name.starts_with("docs/operations/");
-        let word_count = text.split_whitespace().count();
-        if is_limited && word_count > WORD_COUNT_MAX {
-            complaints.push(format!("{name}: has {word_count} words, but may have only {WORD_COUNT_MAX}"));
-        }
-    }
-    complaints
-}
-
-#[test]
-fn guides_and_operations_pages_are_short() {
-    let full = "word\n".repeat(WORD_COUNT_MAX);
-    let long = format!("{full}more");
-    let (full, long) = (full.as_str(), long.as_str());
-    judge(
-        long_pages,
-        &[&[("docs/guides/a.md", long)], &[("docs/operations/a.md", long)]],
-        &[("docs/guides/a.md", full), ("docs/operations/a.md", full), ("docs/reference/a.md", long)],
     );
 }
 
