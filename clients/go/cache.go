@@ -1,4 +1,5 @@
-// A copy of the keys with a prefix, whose answers have a maximum age.
+// An in-memory copy of the keys with a prefix, which a watch keeps up to date. If the copy may be older than the maximum age that the
+// caller has set, a read asks the cluster first.
 
 package tenure
 
@@ -56,10 +57,10 @@ func sortedByKey(list []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 }
 
 func (c *Client) load(ctx context.Context, prefix string) (keyValues, *pb.ResponseHeader, error) {
-	return c.loadSpan(ctx, prefixSpan(prefix))
+	return c.loadRange(ctx, prefixRange(prefix))
 }
 
-func (c *Client) loadSpan(ctx context.Context, s span) (keyValues, *pb.ResponseHeader, error) {
+func (c *Client) loadRange(ctx context.Context, s keyRange) (keyValues, *pb.ResponseHeader, error) {
 	response, err := c.read(ctx, &pb.RangeRequest{Key: s.key, RangeEnd: s.end})
 	keys := keyValues{}
 	for _, kv := range response.GetKvs() {
@@ -96,7 +97,7 @@ type Cache struct {
 	// heardAt is when the last message of the watch arrived.
 	heardAt time.Duration
 	// lease is set while a strict cache has one.
-	lease *cacheLease
+	lease *strictLease
 	// These channels are closed and replaced with each message of the watch, and when keys have changed.
 	advanced, changed chan struct{}
 }
@@ -128,7 +129,7 @@ func (c *Client) emptyCache(prefix string) *Cache {
 func (c *Cache) Close() {
 	c.cancel()
 	if lease := c.dropLease(); lease != nil {
-		briefly(func() { c.release(lease) })
+		awaitCleanup(func() { c.release(lease) })
 	}
 }
 
@@ -204,11 +205,11 @@ func (c *Cache) read(ctx context.Context, key string, isPrefix bool, look func(k
 	}
 	c.mu.RUnlock()
 	// Without a lease, nothing shows that the copy is still of the same data.
-	needed := span{key: []byte(key)}
+	needed := keyRange{key: []byte(key)}
 	if isPrefix {
-		needed = prefixSpan(key)
+		needed = prefixRange(key)
 	}
-	keys, _, err := c.client.loadSpan(ctx, needed)
+	keys, _, err := c.client.loadRange(ctx, needed)
 	look(keys)
 	return err
 }
@@ -220,7 +221,7 @@ func (c *Cache) refresh(ctx context.Context) error {
 	c.mu.RLock()
 	before, loadedAt, sent := c.revision, c.loadedAt, now()
 	c.mu.RUnlock()
-	newest, err := c.client.revision(ctx, prefixSpan(c.prefix).key)
+	newest, err := c.client.revision(ctx, prefixRange(c.prefix).key)
 	if err != nil {
 		return err
 	}
@@ -302,7 +303,7 @@ func (c *Cache) run() {
 			mirror.keys = c.keys
 		}
 		// If an error persists, readers get it from refresh.
-		_ = c.client.watch(ctx, prefixSpan(c.prefix), c.cluster, c.reached(), mirror, c.apply)
+		_ = c.client.watch(ctx, prefixRange(c.prefix), c.cluster, c.reached(), mirror, c.apply)
 		cancel()
 		for pause := retryPause; sleep(c.ctx, pause) && c.load(c.ctx) != nil; {
 			pause = time.Second

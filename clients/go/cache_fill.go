@@ -1,5 +1,7 @@
-// Values that are computed once and then shared. The caller that fills a key first writes a mark to it, on a lease that ends with this
-// caller. The result replaces the mark only if the key has not changed since.
+// Fills a missing key of a cache, so that only one caller in the cluster computes its value.
+//
+// That caller first writes a placeholder, the mark, on a lease that expires if the caller crashes. Other callers see the mark and wait. The
+// result replaces the mark only if the key has not changed since. So deleting the key also discards a result that is being computed.
 
 package tenure
 
@@ -36,14 +38,14 @@ func (c *Cache) GetOrFill(ctx context.Context, key string, ttl time.Duration, fi
 			return kv.GetValue(), err
 		}
 		// The goroutines that need the same key wait for each other without asking the cluster.
-		turn, isTaken := c.fills.LoadOrStore(key, make(chan struct{}))
+		filled, isTaken := c.fills.LoadOrStore(key, make(chan struct{}))
 		if !isTaken {
-			defer close(turn.(chan struct{}))
+			defer close(filled.(chan struct{}))
 			defer c.fills.Delete(key)
 			return c.awaitOrFill(ctx, key, ttl, fill)
 		}
 		select {
-		case <-turn.(chan struct{}):
+		case <-filled.(chan struct{}):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -83,7 +85,7 @@ func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fi
 		return nil, false, err
 	}
 	// This deletes the mark, unless the result has replaced it.
-	defer briefly(func() { _ = filler.Revoke(client.ctx, "") })
+	defer awaitCleanup(func() { _ = filler.Revoke(client.ctx, "") })
 	marked, err := client.swap(ctx, key, 0, clientv3.OpPut(key, fillMark, clientv3.WithLease(filler.ID())))
 	if err != nil {
 		return nil, false, err

@@ -1,7 +1,8 @@
-// The lease of a strict cache. While the cache holds it, the response to a write waits until the cache has confirmed the write.
+// The lease that lets a strict cache answer from memory. A strict cache never returns an old value after a write was acknowledged: while it
+// holds this lease, the cluster delays the response to each write until the cache has confirmed the write.
 //
-// The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the copy has all changes that
-// came before it.
+// The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the cache has all changes that
+// came before it. See "Strict caches" in docs/reference/clients.md.
 
 package tenure
 
@@ -34,15 +35,15 @@ type StrictOptions struct {
 	TTL time.Duration
 }
 
-// cacheLease is the right of a strict cache to answer from its copy.
-type cacheLease struct {
+// strictLease lets a strict cache answer from its copy.
+type strictLease struct {
 	id      int64
 	cluster uint64
 	secret  string
 	// since is when the grant was answered. An earlier copy may be of data that a restore has replaced.
 	since time.Duration
-	// news means that there may be something to confirm.
-	news chan struct{}
+	// needsConfirm means that there may be something to confirm.
+	needsConfirm chan struct{}
 
 	// The last grant or renewal offers a deadline to a copy that has reached the needed revision. Cache.mu guards these fields.
 	deadline, offered time.Duration
@@ -102,7 +103,7 @@ func programAtHost() string {
 }
 
 // grant gets a lease, which counts for copies that are loaded from now on.
-func (c *Cache) grant(ctx context.Context, options StrictOptions) (*cacheLease, error) {
+func (c *Cache) grant(ctx context.Context, options StrictOptions) (*strictLease, error) {
 	secret := rand.Text()
 	request := &tenurepb.NewLease{TtlMs: uint64(options.TTL.Milliseconds()), Holder: options.Holder, Secret: secret}
 	request.CachePrefix, request.HolderOnly = []byte(c.prefix), true
@@ -110,7 +111,7 @@ func (c *Cache) grant(ctx context.Context, options StrictOptions) (*cacheLease, 
 	if err != nil {
 		return nil, err
 	}
-	lease := &cacheLease{id: granted.Id, cluster: granted.cluster, secret: secret, since: now(), news: make(chan struct{}, 1)}
+	lease := &strictLease{id: granted.Id, cluster: granted.cluster, secret: secret, since: now(), needsConfirm: make(chan struct{}, 1)}
 	lease.offered, lease.needed = granted.deadline, granted.CacheRevision
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,7 +124,7 @@ func (c *Cache) grant(ctx context.Context, options StrictOptions) (*cacheLease, 
 }
 
 // hold renews the lease and confirms changes. While there is no lease, it tries to get one.
-func (c *Cache) hold(lease *cacheLease, options StrictOptions) {
+func (c *Cache) hold(lease *strictLease, options StrictOptions) {
 	for {
 		if lease != nil {
 			ctx, cancel := context.WithCancel(c.ctx)
@@ -146,7 +147,7 @@ func (c *Cache) hold(lease *cacheLease, options StrictOptions) {
 }
 
 // renew returns when the lease has ended, or the cache is closed.
-func (c *Cache) renew(lease *cacheLease, ttl time.Duration) {
+func (c *Cache) renew(lease *strictLease, ttl time.Duration) {
 	request := &tenurepb.KeepAliveRequest{Ids: []int64{lease.id}, Secret: lease.secret}
 	for _, due := schedule(lease.since, ttl); sleep(c.ctx, max(due-now(), retryPause)); {
 		answer, err := c.client.renewUnheld(c.ctx, request, ttl)
@@ -183,11 +184,11 @@ func (c *Cache) settle() {
 	if c.revision >= c.lease.needed {
 		c.lease.deadline = max(c.lease.deadline, c.lease.offered)
 	}
-	signal(c.lease.news)
+	signal(c.lease.needsConfirm)
 }
 
-// confirm tells the cluster which revision the readers see, whenever there is news.
-func (c *Cache) confirm(ctx context.Context, lease *cacheLease) {
+// confirm tells the cluster which revision the readers see, whenever that may have changed.
+func (c *Cache) confirm(ctx context.Context, lease *strictLease) {
 	send := func(stream tenurepb.Caches_ConfirmClient) error {
 		request := &tenurepb.ConfirmRequest{Id: lease.id, Secret: lease.secret}
 		c.mu.RLock()
@@ -214,7 +215,7 @@ func (c *Cache) confirm(ctx context.Context, lease *cacheLease) {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-lease.news:
+			case <-lease.needsConfirm:
 				arrived := ctx.expect(repeatAfter)
 				err = send(stream)
 				arrived()
@@ -230,7 +231,7 @@ func (c *Cache) confirm(ctx context.Context, lease *cacheLease) {
 }
 
 // dropLease stops answering from the copy, and returns the lease if there was one.
-func (c *Cache) dropLease() *cacheLease {
+func (c *Cache) dropLease() *strictLease {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	lease := c.lease
@@ -238,7 +239,7 @@ func (c *Cache) dropLease() *cacheLease {
 	return lease
 }
 
-func (c *Cache) release(lease *cacheLease) {
+func (c *Cache) release(lease *strictLease) {
 	// After an error, this continues in the background.
 	_ = c.client.release(c.client.ctx, revocation{release: true, secret: lease.secret}, []int64{lease.id})
 }

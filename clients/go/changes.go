@@ -15,18 +15,18 @@ import (
 
 // changed waits until one of the keys has changed after the revision, or until this history was compacted.
 func (c *Client) changed(ctx context.Context, revision int64, keys ...[]byte) error {
-	var spans []span
+	var keyRanges []keyRange
 	for _, key := range keys {
-		spans = append(spans, span{key: key})
+		keyRanges = append(keyRanges, keyRange{key: key})
 	}
-	return c.changedIn(ctx, revision, spans, func([]byte) bool { return true })
+	return c.changedIn(ctx, revision, keyRanges, func([]byte) bool { return true })
 }
 
-// changedIn is like changed, for those keys in the spans that matter.
-func (c *Client) changedIn(ctx context.Context, revision int64, spans []span, matters func(key []byte) bool) error {
+// changedIn is like changed, for those keys in the ranges that matter.
+func (c *Client) changedIn(ctx context.Context, revision int64, keyRanges []keyRange, matters func(key []byte) bool) error {
 	done := make(chan error, 1)
-	for _, s := range spans {
-		id := c.changes.add(&wait{span: s, after: revision, matters: matters, done: done})
+	for _, s := range keyRanges {
+		id := c.changes.add(&wait{keyRange: s, after: revision, matters: matters, done: done})
 		defer c.changes.remove(id)
 	}
 	select {
@@ -41,7 +41,7 @@ func (c *Client) changedIn(ctx context.Context, revision int64, spans []span, ma
 
 // wait is one watch on the shared stream. A new stream repeats it from the same revision.
 type wait struct {
-	span
+	keyRange
 	after   int64
 	matters func(key []byte) bool
 	done    chan<- error

@@ -1,4 +1,5 @@
-// Places in the queue of a lock, an election or a resource. Each is the key NAME/LEASE, and they are ordered by create revision.
+// Creates a claim, waits until it holds its lock, and deletes it. A claim is one entry in the queue of a lock or an election: the key
+// NAME/LEASE. Claims are ordered by their create revisions, which are also the fencing tokens. See "Claims" in docs/reference/clients.md.
 
 package tenure
 
@@ -87,7 +88,7 @@ func isInQueue(name string, kv *mvccpb.KeyValue) bool {
 }
 
 // enter creates the key unless it exists. It returns the latest key before it, if it could read that too.
-func (c *claim) enter(ctx context.Context, r lockRequest, d *doubt) (before *pb.RangeResponse, err error) {
+func (c *claim) enter(ctx context.Context, r lockRequest, pending *pendingAttempts) (before *pb.RangeResponse, err error) {
 	value := cmp.Or(string(r.mode), r.value)
 	put := &pb.PutRequest{Key: c.key, Value: []byte(value), Lease: int64(c.owner)}
 	request := &pb.TxnRequest{
@@ -97,11 +98,11 @@ func (c *claim) enter(ctx context.Context, r lockRequest, d *doubt) (before *pb.
 	}
 	if r.onlyIfFree {
 		// Callers that try again and again would otherwise keep the queue from ever being empty.
-		queue := prefixSpan(c.name + "/")
+		queue := prefixRange(c.name + "/")
 		request.Compare[0].Key, request.Compare[0].RangeEnd = queue.key, queue.end
 		request.Failure = append(request.Failure, c.readAhead(0, int64(max(r.permits, 1))))
 	}
-	response, err := call(ctx, c.lease.client, tracked(d, c.attempt(request)))
+	response, err := call(ctx, c.lease.client, tracked(pending, c.attempt(request)))
 	if isLeaseNotFound(err) && c.owner == c.lease.id {
 		c.lease.lose(LeaseEnded, nil)
 		return nil, c.lease.Err()
@@ -121,7 +122,7 @@ func (c *claim) enter(ctx context.Context, r lockRequest, d *doubt) (before *pb.
 			return nil, &LockedError{Name: c.name}
 		}
 		r.onlyIfFree = false
-		return c.enter(ctx, r, d)
+		return c.enter(ctx, r, pending)
 	}
 	found := read.Kvs[0]
 	if string(found.Value) == value && found.Lease == put.Lease {
@@ -130,12 +131,12 @@ func (c *claim) enter(ctx context.Context, r lockRequest, d *doubt) (before *pb.
 		return nil, nil
 	}
 	// The key is left from another call. Later claims may hold the lock because of its mode, so it must not change in place.
-	stray := newClaim(c.lease, c.owner, c.name)
-	stray.token = found.CreateRevision
-	if _, err := stray.leave(ctx); err != nil {
+	orphan := newClaim(c.lease, c.owner, c.name)
+	orphan.token = found.CreateRevision
+	if _, err := orphan.leave(ctx); err != nil {
 		return nil, err
 	}
-	return c.enter(ctx, r, d)
+	return c.enter(ctx, r, pending)
 }
 
 // wait returns a revision at which the claim held the lock. before is the result of enter, or nil.
@@ -147,11 +148,11 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 	defer cancel()
 	isTaken := before != nil && c.mode == exclusive && isInQueue(c.name, before.Kvs[0])
 	for {
-		others, revision, err := c.obstacles(waiting)
+		others, revision, err := c.blockers(waiting)
 		if err == nil && len(others) == 0 {
 			if isTaken && c.mode == permitted {
 				// Waiters of older Rust clients watch for this write. The permit does not depend on it.
-				_, _ = c.ifThere(waiting, putOp(&pb.PutRequest{Key: c.key, Value: []byte(permitted), IgnoreLease: true}))
+				_, _ = c.ifClaimExists(waiting, putOp(&pb.PutRequest{Key: c.key, Value: []byte(permitted), IgnoreLease: true}))
 			}
 			return revision, c.lease.Err()
 		} else if err == nil && onlyIfFree {
@@ -171,11 +172,11 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 	}
 }
 
-// obstacles returns the claims of which one must change before this one can hold the lock.
-func (c *claim) obstacles(ctx context.Context) (others []*mvccpb.KeyValue, revision int64, err error) {
+// blockers returns the claims of which one must change before this one can hold the lock.
+func (c *claim) blockers(ctx context.Context) (others []*mvccpb.KeyValue, revision int64, err error) {
 	if c.mode == exclusive {
 		// One key is enough, unless it belongs to another lock.
-		response, err := c.ifThere(ctx, c.readAhead(c.token-1, 1))
+		response, err := c.ifClaimExists(ctx, c.readAhead(c.token-1, 1))
 		if err != nil {
 			return nil, 0, err
 		}
@@ -187,7 +188,7 @@ func (c *claim) obstacles(ctx context.Context) (others []*mvccpb.KeyValue, revis
 	if c.mode == permitted {
 		reads = append(reads, readOp(&pb.RangeRequest{Key: []byte(c.name)}))
 	}
-	response, err := c.ifThere(ctx, reads...)
+	response, err := c.ifClaimExists(ctx, reads...)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -216,7 +217,7 @@ func (c *claim) await(ctx context.Context, others []*mvccpb.KeyValue, revision i
 	go func() {
 		defer stop()
 		for sleep(watching, rereadMin+rand.N(rereadJitter)) {
-			if latest, _, err := c.obstacles(watching); err != nil || !slices.EqualFunc(latest, others, isSameVersion) {
+			if latest, _, err := c.blockers(watching); err != nil || !slices.EqualFunc(latest, others, isSameVersion) {
 				return
 			}
 		}
@@ -235,8 +236,8 @@ func (c *claim) awaitEvent(ctx context.Context, others []*mvccpb.KeyValue, revis
 		for _, kv := range others {
 			matters[string(kv.Key)] = true
 		}
-		spans := []span{prefixSpan(c.name + "/"), {key: []byte(c.name)}}
-		return client.changedIn(ctx, revision, spans, func(key []byte) bool { return matters[string(key)] })
+		keyRanges := []keyRange{prefixRange(c.name + "/"), {key: []byte(c.name)}}
+		return client.changedIn(ctx, revision, keyRanges, func(key []byte) bool { return matters[string(key)] })
 	}
 	// A holder that chooses a successor also writes its own key. Each waiter before the successor sees that key in turn.
 	if c.mayYield && others[0].ModRevision > c.token {
@@ -268,7 +269,7 @@ func (c *claim) guard(ctx context.Context, revision int64, lost func()) {
 		if err := c.lease.client.changed(ctx, revision, c.key); err != nil && !sleep(ctx, probeInterval) {
 			return
 		}
-		response, err := c.ifThere(ctx, readOp(&pb.RangeRequest{Key: c.key, CountOnly: true}))
+		response, err := c.ifClaimExists(ctx, readOp(&pb.RangeRequest{Key: c.key, CountOnly: true}))
 		if err == nil {
 			revision = response.Header.Revision
 		} else if errors.Is(err, ErrLost) {
@@ -306,9 +307,9 @@ func (c *claim) leave(ctx context.Context) (wasGone bool, err error) {
 	return err == nil && !response.Succeeded && suspects.Load() == 0, err
 }
 
-// ifThere runs operations that are safe to repeat, or fails with a LostError if the key is gone. Without an operation, the
+// ifClaimExists runs operations that are safe to repeat, or fails with a LostError if the key is gone. Without an operation, the
 // comparison would not be linearizable.
-func (c *claim) ifThere(ctx context.Context, ops ...*pb.RequestOp) (*pb.TxnResponse, error) {
+func (c *claim) ifClaimExists(ctx context.Context, ops ...*pb.RequestOp) (*pb.TxnResponse, error) {
 	response, err := call(ctx, c.lease.client, c.attempt(&pb.TxnRequest{Compare: c.exists(), Success: ops}))
 	if err == nil && !response.Succeeded {
 		c.lease.suspect()
@@ -341,7 +342,7 @@ func createdAt(key []byte, revision int64) []*pb.Compare {
 
 // readAhead reads the keys below the name that were created until a revision, the latest first. 0 means no limit.
 func (c *claim) readAhead(until, limit int64) *pb.RequestOp {
-	queue := prefixSpan(c.name + "/")
+	queue := prefixRange(c.name + "/")
 	return readOp(&pb.RangeRequest{
 		Key: queue.key, RangeEnd: queue.end, MaxCreateRevision: until, Limit: limit,
 		SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_DESCEND,

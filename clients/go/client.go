@@ -44,11 +44,11 @@ type Client struct {
 	closeEtcd func() error
 
 	// tasks goes to a goroutine that waits for work.
-	tasks       chan func()
-	keeper      keeper
-	rollCall    rollCall
-	revocations revocations
-	changes     changes
+	tasks        chan func()
+	renewer      renewer
+	leaseMonitor leaseMonitor
+	revoker      revoker
+	changes      changes
 
 	// calls has a value for each call in progress. answers counts the answered ones.
 	calls   chan struct{}
@@ -105,15 +105,15 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 		return nil, invalid("the logger must not be nil")
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
-	c.login = &login{Auth: etcd.Auth, client: c, turn: make(chan struct{}, 1)}
+	c.login = &login{Auth: etcd.Auth, client: c, mutex: make(chan struct{}, 1)}
 	c.dialer = dialerWith(etcd, c.login)
-	c.keeper.client, c.rollCall.client, c.revocations.client, c.changes.client = c, c, c, c
-	c.keeper.wake, c.tasks, c.calls = make(chan struct{}, 1), make(chan func()), make(chan struct{}, callsMax)
+	c.renewer.client, c.leaseMonitor.client, c.revoker.client, c.changes.client = c, c, c, c
+	c.renewer.wake, c.tasks, c.calls = make(chan struct{}, 1), make(chan func()), make(chan struct{}, callsMax)
 	if _, err := c.connect(); err != nil {
 		c.shutDown()
 		return nil, err
 	}
-	go c.keeper.run()
+	go c.renewer.run()
 	go c.work()
 	stop := context.AfterFunc(etcd.Ctx(), c.shutDown)
 	context.AfterFunc(c.ctx, func() { stop() })
@@ -239,11 +239,11 @@ func signal(channel chan<- struct{}) {
 	}
 }
 
-// briefly runs a cleanup in the background, and waits for it unless the cluster is slow.
-func briefly(cleanUp func()) { brieflyAfter(context.Background(), cleanUp) }
+// awaitCleanup runs a cleanup in the background, and waits for it unless the cluster is slow.
+func awaitCleanup(cleanUp func()) { awaitCleanupAfter(context.Background(), cleanUp) }
 
-// brieflyAfter is like briefly, but waits less if the deadline of the call has passed.
-func brieflyAfter(call context.Context, cleanUp func()) {
+// awaitCleanupAfter is like briefly, but waits less if the deadline of the call has passed.
+func awaitCleanupAfter(call context.Context, cleanUp func()) {
 	limit := time.Second
 	if errors.Is(call.Err(), context.DeadlineExceeded) {
 		limit = 100 * time.Millisecond

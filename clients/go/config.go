@@ -1,4 +1,5 @@
-// Reads a configuration set with the sets that it extends and all overrides, at one revision.
+// Reads a configuration set: the settings of an application, stored as one JSON object. A set can inherit from another set, and temporary
+// overrides can replace its items. All of them are read at one revision.
 
 package tenure
 

@@ -141,15 +141,15 @@ func (r *ConfigReader) update(ctx context.Context, sets []string) (chain, error)
 }
 
 func (r *ConfigReader) awaitChange(read chain) error {
-	var spans []span
+	var keyRanges []keyRange
 	for _, set := range read.sets {
-		spans = append(spans, span{key: []byte(setKey(set))}, prefixSpan(overridesPrefix(set)))
+		keyRanges = append(keyRanges, keyRange{key: []byte(setKey(set))}, prefixRange(overridesPrefix(set)))
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
 	defer cancel()
 	changed := make(chan error, 1)
 	go func() {
-		changed <- r.client.changedIn(ctx, read.config.Revision, spans, func([]byte) bool { return true })
+		changed <- r.client.changedIn(ctx, read.config.Revision, keyRanges, func([]byte) bool { return true })
 	}()
 	// compared is the stream that was open when the values were last compared.
 	var compared *outbox

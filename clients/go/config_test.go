@@ -1,4 +1,4 @@
-// Tests of configuration sets. The program tenure says what the right result is.
+// Tests of configuration sets. They compare the results with those of the program tenure.
 
 package tenure_test
 

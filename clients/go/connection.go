@@ -160,7 +160,7 @@ func (l *link) replaceIfSilent() {
 		return
 	}
 	// After a pause or an election, both connections answer. Then the calls on the old one must not be cut off.
-	if c.probe(unused, dialTimeout) && !works(headStart) {
+	if c.probe(unused, dialTimeout) && !works(hedgeDelay) {
 		l.mu.Lock()
 		if !l.isClosed {
 			unused = l.conn.Swap(unused)

@@ -1,4 +1,4 @@
-// Tests of callers that must not stand in each other's way.
+// Tests that concurrent callers do not block each other needlessly.
 
 package tenure_test
 

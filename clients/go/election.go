@@ -1,4 +1,5 @@
-// Elections: locks whose claims have a value, and whose holder others observe.
+// Leader election. An election is a lock whose holder is the leader. Each candidate stores a value, such as its address, and other clients
+// can observe the value of the leader.
 
 package tenure
 
@@ -50,7 +51,7 @@ func (l *Leadership) ChooseNext(ctx context.Context, value string) error {
 	defer cancel()
 	c, client := l.claim, l.session.client
 	for told := int64(0); ; {
-		response, err := c.ifThere(ctx, c.readAhead(0, 0))
+		response, err := c.ifClaimExists(ctx, c.readAhead(0, 0))
 		if err != nil {
 			return err
 		}
@@ -58,16 +59,16 @@ func (l *Leadership) ChooseNext(ctx context.Context, value string) error {
 			return kv.CreateRevision <= c.token || !isInQueue(c.name, kv)
 		})
 		slices.Reverse(waiters)
-		switch place := slices.IndexFunc(waiters, func(kv *mvccpb.KeyValue) bool { return string(kv.Value) == value }); {
-		case place < 0:
+		switch position := slices.IndexFunc(waiters, func(kv *mvccpb.KeyValue) bool { return string(kv.Value) == value }); {
+		case position < 0:
 			return ErrNoCandidate
-		case place == 0:
+		case position == 0:
 			_, err = ofRecipe(l.Txn(ctx)).Then(clientv3.OpDelete(string(c.successorKey()))).Commit()
 			return err
-		case waiters[place].CreateRevision == told:
-			err = client.changedIn(ctx, response.Header.Revision, []span{prefixSpan(c.name + "/")}, func([]byte) bool { return true })
+		case waiters[position].CreateRevision == told:
+			err = client.changedIn(ctx, response.Header.Revision, []keyRange{prefixRange(c.name + "/")}, func([]byte) bool { return true })
 		default:
-			told = waiters[place].CreateRevision
+			told = waiters[position].CreateRevision
 			// The first waiter watches the key of the leader. When it leaves, the next one sees that key, and so on.
 			_, err = ofRecipe(l.Txn(ctx)).Then(
 				clientv3.OpPut(string(c.successorKey()), strconv.FormatInt(told, 10), clientv3.WithLease(c.owner)),
@@ -116,7 +117,7 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 			if !report(keys) {
 				return
 			}
-			queue := prefixSpan(name + "/")
+			queue := prefixRange(name + "/")
 			err = c.watch(ctx, queue, header.ClusterId, header.Revision, mirroring{keys: keys}, func(events []*clientv3.Event, _ int64) bool {
 				for i, event := range events {
 					keys.apply(event)
@@ -128,7 +129,7 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, err
 				return true
 			})
 		}
-		if !errors.Is(err, errEnough) {
+		if !errors.Is(err, errWatchStopped) {
 			yield(Leader{}, err)
 		}
 	}

@@ -1,4 +1,4 @@
-// Refusals that the servers of the other tests do not send.
+// Tests how the client classifies errors that the real servers of the other tests never send.
 
 package tenure
 

@@ -1,4 +1,5 @@
-// Requests that go to other members if one does not answer.
+// Sends a request to the current member of the cluster, and also to the others if that member fails or is slow. The client then stays with
+// the member that answered first. This file also tracks the attempts of a write that got no response.
 
 package tenure
 
@@ -17,9 +18,9 @@ import (
 )
 
 const (
-	// headStart is how long the current member has to answer before the others are asked too.
-	headStart = 300 * time.Millisecond
-	// retryPause is the first pause after an error. For one request, it doubles up to the head start.
+	// hedgeDelay is how long the current member has to answer before the others are asked too.
+	hedgeDelay = 300 * time.Millisecond
+	// retryPause is the first pause after an error. For one request, it doubles up to the hedge delay.
 	retryPause = 25 * time.Millisecond
 	// callsMax limits the calls in progress. With little CPU time, hundreds would keep the goroutines that renew leases from running in time.
 	callsMax = 64
@@ -86,40 +87,40 @@ func (c *Client) prefer(m *member) {
 // attemptFunc sends a request to one member.
 type attemptFunc[T any] = func(context.Context, *member) (T, error)
 
-// pace has the time limits of a request.
-type pace struct {
-	headStart, timeout time.Duration
-	// patience extends the head start while the member answers other calls. Otherwise, each member would get all calls of a burst.
-	patience time.Duration
+// callTimeouts has the time limits of a request.
+type callTimeouts struct {
+	hedgeDelay, timeout time.Duration
+	// hedgeDelayMax extends the hedge delay while the member answers other calls. Otherwise, each member would get all calls of a burst.
+	hedgeDelayMax time.Duration
 }
 
-func (c *Client) usualPace() pace {
-	return pace{headStart: min(headStart, c.timeout/4), timeout: c.timeout, patience: min(c.timeout/2, 2*time.Second)}
+func (c *Client) defaultTimeouts() callTimeouts {
+	return callTimeouts{hedgeDelay: min(hedgeDelay, c.timeout/4), timeout: c.timeout, hedgeDelayMax: min(c.timeout/2, 2*time.Second)}
 }
 
-// call is race with the usual time limits. Its attempts must not use call themselves.
+// call is like hedged, with the default timeouts. Its attempts must not use call themselves.
 func call[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (T, error) {
-	return callAt(ctx, c, c.usualPace(), attempt)
+	return callAt(ctx, c, c.defaultTimeouts(), attempt)
 }
 
 // callAt waits until fewer than callsMax calls are in progress. It waits as long as the cluster answers those.
-func callAt[T any](ctx context.Context, c *Client, p pace, attempt attemptFunc[T]) (none T, _ error) {
+func callAt[T any](ctx context.Context, c *Client, p callTimeouts, attempt attemptFunc[T]) (none T, _ error) {
 	select {
 	case c.calls <- struct{}{}:
 	default:
-		if err := c.awaitTurn(ctx); err != nil {
+		if err := c.awaitCallSlot(ctx); err != nil {
 			return none, err
 		}
 	}
 	defer func() { <-c.calls }()
-	value, err := raceAt(ctx, c, p, attempt)
+	value, err := hedgedAt(ctx, c, p, attempt)
 	if !isUnanswered(err) {
 		c.answers.Add(1)
 	}
 	return value, err
 }
 
-func (c *Client) awaitTurn(ctx context.Context) error {
+func (c *Client) awaitCallSlot(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// The caller keeps its place while the timer checks for answers.
@@ -147,13 +148,13 @@ func (c *Client) noAnswer(timeout time.Duration) error {
 	return fmt.Errorf("%w: no answer from %v within %v", ErrUnavailable, c.etcd.Endpoints(), timeout)
 }
 
-// race returns the first answer to a request that is safe to repeat. It asks the current member, and after the head start or an error
+// hedged returns the first answer to a request that is safe to repeat. It asks the current member, and after the hedge delay or an error
 // also all others. Later, it asks them again. Attempts run concurrently, and may outlast the call.
-func race[T any](ctx context.Context, c *Client, headStart, timeout time.Duration, attempt attemptFunc[T]) (T, error) {
-	return raceAt(ctx, c, pace{headStart: headStart, timeout: timeout}, attempt)
+func hedged[T any](ctx context.Context, c *Client, hedgeDelay, timeout time.Duration, attempt attemptFunc[T]) (T, error) {
+	return hedgedAt(ctx, c, callTimeouts{hedgeDelay: hedgeDelay, timeout: timeout}, attempt)
 }
 
-func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc[T]) (T, error) {
+func hedgedAt[T any](outer context.Context, c *Client, p callTimeouts, attempt attemptFunc[T]) (T, error) {
 	transferred := new(transfer)
 	ctx, cancel := context.WithCancel(context.WithValue(outer, transferKey{}, transferred))
 	defer cancel()
@@ -176,13 +177,13 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 		}
 	}
 	persist := func(m *member, failed func()) {
-		for pause := retryPause; ctx.Err() == nil && c.ctx.Err() == nil; pause = min(2*pause, p.headStart) {
+		for pause := retryPause; ctx.Err() == nil && c.ctx.Err() == nil; pause = min(2*pause, p.hedgeDelay) {
 			if try(m); ctx.Err() != nil {
 				return
 			}
 			failed()
 			m.suspect()
-			sleep(ctx, min(pause, p.headStart))
+			sleep(ctx, min(pause, p.hedgeDelay))
 			m.reconnect()
 		}
 	}
@@ -198,9 +199,9 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 	})
 	answersBefore := first.answers.Load()
 	// A request that is answered in time costs only one timer.
-	defer time.AfterFunc(min(p.headStart, p.timeout), func() {
+	defer time.AfterFunc(min(p.hedgeDelay, p.timeout), func() {
 		defer cancel()
-		h := hedge{pace: p, transfer: transferred, first: first, answers: answersBefore, askOthers: askOthers, repeat: try}
+		h := hedgedCall{callTimeouts: p, transfer: transferred, first: first, answers: answersBefore, askOthers: askOthers, repeat: try}
 		h.run(ctx)
 	}).Stop()
 	persist(first, askOthers)
@@ -208,7 +209,7 @@ func raceAt[T any](outer context.Context, c *Client, p pace, attempt attemptFunc
 	mu.Lock()
 	defer mu.Unlock()
 	if winner == nil && outer.Err() != nil && first.answers.Load() == answersBefore {
-		// The caller may have given up before the head start was over, and its next call may do so too.
+		// The caller may have given up before the hedge delay was over, and its next call may do so too.
 		c.checkMember()
 	}
 	switch {
@@ -250,23 +251,23 @@ func (c *Client) checkMember() {
 	}
 }
 
-// doubt counts the attempts of a write that have no answer. A member can apply them at any later time.
-type doubt struct {
+// pendingAttempts counts the attempts of a write that have no answer. A member can apply them at any later time.
+type pendingAttempts struct {
 	unanswered atomic.Int32
 	// wasSent says that an attempt that has ended may have reached a member.
 	wasSent atomic.Bool
-	// isLasting says that such an attempt got no answer, so the doubt will never be settled.
-	isLasting atomic.Bool
+	// isPermanent says that such an attempt got no answer, so its outcome will never be known.
+	isPermanent atomic.Bool
 }
 
-func (d *doubt) isSettled() bool { return d.unanswered.Load() == 0 }
+func (pending *pendingAttempts) isSettled() bool { return pending.unanswered.Load() == 0 }
 
-// tracked counts the attempts in d. An attempt goes on after its caller has given up, because only its answer settles the doubt.
-func tracked[T any](d *doubt, attempt attemptFunc[T]) attemptFunc[T] {
+// tracked counts the attempts in pending. An attempt goes on after its caller has given up, because only its answer shows its outcome.
+func tracked[T any](pending *pendingAttempts, attempt attemptFunc[T]) attemptFunc[T] {
 	return func(ctx context.Context, m *member) (none T, _ error) {
-		// In this order, no attempt begins after a caller has seen that the doubt is settled.
-		if d.unanswered.Add(1); ctx.Err() != nil {
-			d.unanswered.Add(-1)
+		// In this order, no attempt begins after a caller has seen that none is pending.
+		if pending.unanswered.Add(1); ctx.Err() != nil {
+			pending.unanswered.Add(-1)
 			return none, ctx.Err()
 		}
 		var value T
@@ -277,12 +278,12 @@ func tracked[T any](d *doubt, attempt attemptFunc[T]) attemptFunc[T] {
 			defer cancel()
 			var err error
 			if value, err = attempt(detached, m); wasSent.Load() {
-				d.wasSent.Store(true)
+				pending.wasSent.Store(true)
 			}
 			if !wasSent.Load() || !isUnanswered(err) {
-				d.unanswered.Add(-1)
+				pending.unanswered.Add(-1)
 			} else {
-				d.isLasting.Store(true)
+				pending.isPermanent.Store(true)
 			}
 			done <- err
 		})

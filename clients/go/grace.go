@@ -1,4 +1,5 @@
-// Gets a lost lease back in its grace period.
+// Recovers a lease that was not renewed in time. That is possible during its grace period: an optional time after the TTL in which the
+// cluster still keeps the lease and its keys. See "Grace periods" in docs/reference/clients.md.
 
 package tenure
 
@@ -61,9 +62,9 @@ func (s *Session) Recover(ctx context.Context) (*Session, error) {
 	}
 	recovered := &Session{Lease: lease}
 	s.mu.Lock()
-	strays := maps.Clone(s.strays)
+	orphans := maps.Clone(s.orphans)
 	s.mu.Unlock()
-	recovered.noteStrays(strays)
+	recovered.noteOrphans(orphans)
 	return recovered, nil
 }
 
@@ -77,7 +78,7 @@ func (l *Lease) setRecovered(is bool) (was bool) {
 // revive renews the lost lease once, and holds it again.
 func (l *Lease) revive(ctx context.Context) (*Lease, error) {
 	l.mu.Lock()
-	t := l.terms
+	t := l.renewalParams
 	l.mu.Unlock()
 	// The members are asked again after each error, and silent connections are replaced. So the answer may take a whole TTL.
 	answer, err := l.client.renew(ctx, t, []int64{int64(l.id)}, t.ttl, t.ttl)
@@ -98,7 +99,7 @@ func (l *Lease) revive(ctx context.Context) (*Lease, error) {
 	spec.Resource = ""
 	recovered := l.client.hold(spec, l.client.held(spec.Parent), renewed, l.cluster, answer.sent)
 	recovered.mu.Lock()
-	recovered.terms.setsTTL = recovered.terms.setsTTL || t.setsTTL
+	recovered.renewalParams.setsTTL = recovered.renewalParams.setsTTL || t.setsTTL
 	recovered.mu.Unlock()
 	return recovered, nil
 }

@@ -100,7 +100,7 @@ func (c *Client) Grant(ctx context.Context, spec Spec) (*Lease, error) {
 	}
 	revision, err := l.claim.wait(ctx, nil, false)
 	if err != nil {
-		brieflyAfter(ctx, func() { _ = l.Revoke(c.ctx, "gave up waiting") })
+		awaitCleanupAfter(ctx, func() { _ = l.Revoke(c.ctx, "gave up waiting") })
 		return nil, err
 	}
 	go l.claim.guard(l.ctx, revision, l.loseClaim)
@@ -180,11 +180,11 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 	if len(specs) == 0 {
 		return nil, nil, nil
 	}
-	d := new(doubt)
-	answer, err := c.sendGrant(ctx, d, requests...)
+	pending := new(pendingAttempts)
+	answer, err := c.sendGrant(ctx, pending, requests...)
 	if err != nil {
-		if ctx.Err() != nil || errors.Is(err, ErrUnavailable) || !d.isSettled() {
-			go c.abandon(d, requests...)
+		if ctx.Err() != nil || errors.Is(err, ErrUnavailable) || !pending.isSettled() {
+			go c.abandon(pending, requests...)
 		}
 		return nil, nil, err
 	}
@@ -198,10 +198,10 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 		if refusals[i] = l.Err(); refusals[i] == nil {
 			leases[i] = l
 		} else {
-			c.revocations.add(revocation{reason: "lost before its grant was answered", release: true, secret: l.Secret()}, int64(l.id))
+			c.revoker.add(revocation{reason: "lost before its grant was answered", release: true, secret: l.Secret()}, int64(l.id))
 		}
 	}
-	c.rollCall.addStrays(d, requests...)
+	c.leaseMonitor.addOrphans(pending, requests...)
 	return leases, refusals, nil
 }
 
@@ -211,19 +211,19 @@ type grantAnswer struct {
 }
 
 // sendGrant asks other members too if one does not answer.
-func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.NewLease) (grantAnswer, error) {
-	p := c.usualPace()
+func (c *Client) sendGrant(ctx context.Context, pending *pendingAttempts, leases ...*tenurepb.NewLease) (grantAnswer, error) {
+	p := c.defaultTimeouts()
 	if ttl := millis(leases[0].TtlMs); ttl > 0 {
 		// A slow grant uses up the TTL, so short leases ask the other members earlier.
-		p.headStart, p.patience = min(p.headStart, ttl/4), min(p.patience, ttl/4)
+		p.hedgeDelay, p.hedgeDelayMax = min(p.hedgeDelay, ttl/4), min(p.hedgeDelayMax, ttl/4)
 	}
 	attempt := grantAttempt(leases...)
-	// The claim of a child without a TTL is like that of a lock: if it arrives late, the roll call removes it.
+	// The claim of a child without a TTL is like that of a lock: if it arrives late, the lease monitor removes it.
 	needsID := func(lease *tenurepb.NewLease) bool {
 		return len(lease.Keys) > 0 || len(lease.Resource) > 0 && lease.TtlMs > 0
 	}
 	if slices.ContainsFunc(leases, needsID) {
-		w := identified[grantAnswer]{client: c, pace: p, doubt: d, attempt: attempt}
+		w := writeWithID[grantAnswer]{client: c, callTimeouts: p, pendingAttempts: pending, attempt: attempt}
 		if answer, err := w.send(ctx); w.isUnknown && ctx.Err() == nil && c.ctx.Err() == nil && !errors.Is(err, ErrUnavailable) {
 			// After this error, the caller revokes the leases.
 			return answer, fmt.Errorf("%w: %w", ErrUnavailable, err)
@@ -231,14 +231,14 @@ func (c *Client) sendGrant(ctx context.Context, d *doubt, leases ...*tenurepb.Ne
 			return answer, err
 		}
 	}
-	return callAt(ctx, c, p, tracked(d, attempt))
+	return callAt(ctx, c, p, tracked(pending, attempt))
 }
 
 // sendUnheldGrant needs a write ID to repeat a grant, unless the lease is empty and expires. A late attempt could bring back keys
 // that were deleted since.
 func (c *Client) sendUnheldGrant(ctx context.Context, lease *tenurepb.NewLease) (grantAnswer, error) {
 	if lease.TtlMs > 0 && len(lease.Keys) == 0 && len(lease.Resource) == 0 {
-		return c.sendGrant(ctx, new(doubt), lease)
+		return c.sendGrant(ctx, new(pendingAttempts), lease)
 	}
 	return recipeWrite(ctx, c, grantAttempt(lease))
 }
@@ -291,8 +291,8 @@ func (c *Client) hold(spec Spec, parent *Lease, granted *tenurepb.Lease, cluster
 	spec.Keys = nil
 	ttl := millis(granted.GetTtlMs())
 	l := &Lease{client: c, id: LeaseID(granted.GetId()), cluster: cluster, spec: spec, risk: make(chan struct{}), slowest: ttl / delaysPerTTL}
-	l.terms = terms{cluster: cluster, ttl: ttl, secret: spec.Secret, adapts: spec.Adapt != TTLRange{}}
-	l.next = appointment{lease: l, index: -1}
+	l.renewalParams = renewalParams{cluster: cluster, ttl: ttl, secret: spec.Secret, adapts: spec.Adapt != TTLRange{}}
+	l.next = scheduledRenewal{lease: l, index: -1}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	for _, claimed := range granted.GetClaims() {
 		if string(claimed.Resource) == spec.Resource {
@@ -306,7 +306,7 @@ func (c *Client) hold(spec Spec, parent *Lease, granted *tenurepb.Lease, cluster
 	if spec.TTL != 0 {
 		l.renewed(ttl, sent, sent, millis(granted.GetRemainingMs()))
 	} else if l.follows && l.claim == nil {
-		c.rollCall.add(l)
+		c.leaseMonitor.add(l)
 	}
 	c.mu.Lock()
 	// forget runs after the context has ended, and may have run already.

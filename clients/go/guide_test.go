@@ -107,7 +107,7 @@ func TestTheGuidesRunOutsideTheCheckout(t *testing.T) {
 		}
 		names := append(matches(`(?m)^func (Test\w+)`, guide), example)
 		output := run(project, fmt.Sprintf("TENURE_ENDPOINTS=%s ./guides -test.v -test.timeout %v -test.run '^(%s)$'",
-			server.Endpoint, patience, strings.Join(names, "|")))
+			server.Endpoint, testTimeout, strings.Join(names, "|")))
 		equal(t, strings.Count(output, "--- PASS"), len(names))
 		server.Stop()
 	}

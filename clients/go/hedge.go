@@ -1,4 +1,4 @@
-// Decides when a request without an answer is sent again, and to which member.
+// Hedges a slow request: decides when a copy is sent, and to which member. The earlier attempts stay open, and the first response wins.
 
 package tenure
 
@@ -14,9 +14,9 @@ import (
 // repeatAfter is when an endpoint gets a second attempt. It may be a proxy that has passed the first one to a silent member.
 const repeatAfter = time.Second
 
-// hedge belongs to a request whose head start is over.
-type hedge struct {
-	pace
+// hedgedCall belongs to a request whose hedge delay is over.
+type hedgedCall struct {
+	callTimeouts
 	transfer *transfer
 	first    *member
 	// answers is the count of the first member when it was last compared.
@@ -29,19 +29,19 @@ type hedge struct {
 }
 
 // run returns when the request has ended, or must time out.
-func (h *hedge) run(ctx context.Context) {
+func (h *hedgedCall) run(ctx context.Context) {
 	c := h.first.client
-	h.began = time.Now().Add(-h.headStart)
+	h.began = time.Now().Add(-h.hedgeDelay)
 	for h.isSlow() || h.elapsed() < h.sendTime() || h.isQueued() {
-		if !h.wait(ctx, h.headStart) {
+		if !h.wait(ctx, h.hedgeDelay) {
 			return
 		}
 	}
 	h.askOthers()
 	h.first.suspect()
 	delay := min(repeatAfter, h.timeout/4)
-	due := max(delay+h.sendTime(), h.headStart+delay/2)
-	for round := 0; h.wait(ctx, min(headStart, due-h.elapsed())); {
+	due := max(delay+h.sendTime(), h.hedgeDelay+delay/2)
+	for round := 0; h.wait(ctx, min(hedgeDelay, due-h.elapsed())); {
 		if h.isSlow() {
 			due = h.elapsed() + delay
 			continue
@@ -65,13 +65,13 @@ func (h *hedge) run(ctx context.Context) {
 	}
 }
 
-func (h *hedge) elapsed() time.Duration { return time.Since(h.began) }
+func (h *hedgedCall) elapsed() time.Duration { return time.Since(h.began) }
 
 // sendTime leaves half of the timeout for other members.
-func (h *hedge) sendTime() time.Duration { return min(h.transfer.sendTime(), h.timeout/2) }
+func (h *hedgedCall) sendTime() time.Duration { return min(h.transfer.sendTime(), h.timeout/2) }
 
 // isSlow says whether the response has begun, and has not stopped as far as the client can see.
-func (h *hedge) isSlow() bool {
+func (h *hedgedCall) isSlow() bool {
 	call := h.transfer.responding.Load()
 	if call == nil {
 		return false
@@ -82,19 +82,19 @@ func (h *hedge) isSlow() bool {
 }
 
 // isQueued says whether the request probably waits behind others. Only a burst explains a long wait.
-func (h *hedge) isQueued() bool {
+func (h *hedgedCall) isQueued() bool {
 	isBurst := len(h.first.client.calls) >= callsMax/2
-	return h.elapsed() < h.patience && (isBurst || h.elapsed()+h.headStart < repeatAfter) && h.answersOthers()
+	return h.elapsed() < h.hedgeDelayMax && (isBurst || h.elapsed()+h.hedgeDelay < repeatAfter) && h.answersOthers()
 }
 
-func (h *hedge) answersOthers() bool {
+func (h *hedgedCall) answersOthers() bool {
 	before := h.answers
 	h.answers = h.first.answers.Load()
 	return h.answers != before
 }
 
 // wait returns false after the timeout, unless the response is arriving. A retry would fetch it again, and time out again.
-func (h *hedge) wait(ctx context.Context, pause time.Duration) bool {
+func (h *hedgedCall) wait(ctx context.Context, pause time.Duration) bool {
 	if left := h.timeout - h.elapsed(); !h.transfer.isArriving() {
 		pause = min(pause, left)
 	}

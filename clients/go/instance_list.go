@@ -1,4 +1,5 @@
-// Follows the instances of a service: their keys, their maintenance, and which of their leases are late.
+// Keeps the list of a service's instances up to date. It watches their keys, their maintenance flags and their leases. A lease is late if
+// its TTL has run out, but its grace period has not.
 
 package tenure
 

@@ -52,19 +52,19 @@ func stacks() string {
 func TestAStrayClaimOfAnotherKindIsNotAdopted(t *testing.T) {
 	c, client, ctx := start(t, 1)
 	session, other := c.session(client), c.session(client)
-	stray := func(name, value string) int64 {
+	orphan := func(name, value string) int64 {
 		key := fmt.Sprintf("%s/%x", name, session.ID())
 		return must(client.Etcd().Put(ctx, key, value, clientv3.WithLease(session.ID())))(t).Header.Revision
 	}
-	stray("a", "\x00shared")
+	orphan("a", "\x00shared")
 	must(other.LockShared(ctx, "a"))(t)
 	fails(t, errOf(session.TryLock(ctx, "a")), tenure.ErrLocked)
 
-	stray("b", "\x00permitted")
+	orphan("b", "\x00permitted")
 	must(other.Acquire(ctx, "b", 2))(t)
 	fails(t, errOf(session.TryLockShared(ctx, "b")), tenure.ErrLocked)
 
-	old := stray("e", "old")
+	old := orphan("e", "old")
 	equal(t, must(session.Campaign(ctx, "e", "new"))(t).Token() > old, true)
 }
 
@@ -82,7 +82,7 @@ func TestLostRequestsToEnterDoNotPileUp(t *testing.T) {
 	for range 3 {
 		ok(t, must(session.Lock(ctx, "a"))(t).Unlock(ctx))
 	}
-	c.until("only the name is kept", func() bool { return tenure.DoubtCount(session) == 0 })
+	c.until("only the name is kept", func() bool { return tenure.PendingEntryCount(session) == 0 })
 	for late := range requests.Range {
 		equal(t, must(pb.NewKVClient(admin.Etcd().ActiveConnection()).Txn(ctx, late.(*pb.TxnRequest)))(t).Succeeded, true)
 		c.untilKeys(admin, "a/", 0)
@@ -124,7 +124,7 @@ func TestAChildThatComesBackIsRevokedAgain(t *testing.T) {
 }
 
 func TestARequestThatWasNeverSentNeedsNoPrecaution(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c := &cluster{TB: t, ctx: ctx, endpoints: []string{freeAddress()}}
 	client := c.connect(clientv3.Config{}, tenure.WithRequestTimeout(200*time.Millisecond))

@@ -59,7 +59,7 @@ func (c *Client) serveTerm(
 		return false, err
 	}
 	// If this fails, it continues in the background.
-	defer briefly(func() { _ = session.Close() })
+	defer awaitCleanup(func() { _ = session.Close() })
 	leadership, err := session.Campaign(ctx, name, value)
 	if err != nil {
 		return false, err

@@ -1,4 +1,5 @@
-// A lease as its holder sees it: its deadline, its risk and its loss.
+// The state of a lease that this client holds. The client keeps a local deadline, which each renewal extends. The lease is at risk when a
+// third of its TTL is left, and lost when the deadline passes.
 
 package tenure
 
@@ -40,8 +41,8 @@ type Lease struct {
 	parent  *Lease // if this client holds it
 	// follows is set if the lease is not renewed, and has the deadline of its parent.
 	follows bool
-	claim   *claim      // if it was granted on a resource
-	next    appointment // guarded by keeper.mu
+	claim   *claim           // if it was granted on a resource
+	next    scheduledRenewal // guarded by renewer.mu
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 
@@ -49,9 +50,9 @@ type Lease struct {
 	deadline time.Duration
 	// margin is the remaining time at which the lease is at risk.
 	margin time.Duration
-	// terms is for the next renewal. ttl and span are the TTL and the remaining time of the last answered one.
-	terms     terms
-	ttl, span time.Duration
+	// renewalParams is for the next renewal. ttl and lastRemaining are the TTL and the remaining time of the last answered one.
+	renewalParams      renewalParams
+	ttl, lastRemaining time.Duration
 	// renewingSince is when the current renewal was first tried, or 0. slowest is how long the slowest recent one took.
 	renewingSince, slowest time.Duration
 	lastErr                error
@@ -137,13 +138,13 @@ func (l *Lease) OnRisk(f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(l.ctx)
 	go func() {
 		var reported <-chan struct{}
-		for renewer := l.renewer(); ctx.Err() == nil; {
-			renewer.mu.Lock()
-			risk, awaited := renewer.risk, renewer.risk
+		for renewedLease := l.renewedLease(); ctx.Err() == nil; {
+			renewedLease.mu.Lock()
+			risk, awaited := renewedLease.risk, renewedLease.risk
 			if risk == reported {
-				awaited = renewer.nextChange()
+				awaited = renewedLease.nextChange()
 			}
-			renewer.mu.Unlock()
+			renewedLease.mu.Unlock()
 			select {
 			case <-ctx.Done():
 			case <-awaited:
@@ -208,8 +209,8 @@ func (l *Lease) End(ctx context.Context) (*tenurepb.End, error) {
 	return leases[0].End, nil
 }
 
-// renewer returns the lease whose renewals keep this one alive.
-func (l *Lease) renewer() *Lease {
+// renewedLease returns the lease whose renewals keep this one alive.
+func (l *Lease) renewedLease() *Lease {
 	for l.follows {
 		l = l.parent
 	}
@@ -224,17 +225,17 @@ func (l *Lease) nextChange() chan struct{} {
 	return l.changed
 }
 
-// beginRenewal returns the terms of the renewal, and the remaining time in the last answer.
-func (l *Lease) beginRenewal(at time.Duration) (t terms, span time.Duration, isHeld bool) {
+// beginRenewal returns the parameters of the renewal, and the remaining time in the last answer.
+func (l *Lease) beginRenewal(at time.Duration) (t renewalParams, lastRemaining time.Duration, isHeld bool) {
 	if l.Remaining() == 0 {
-		return terms{}, 0, false
+		return renewalParams{}, 0, false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.renewingSince == 0 {
 		l.renewingSince = at
 	}
-	return l.terms, l.span, true
+	return l.renewalParams, l.lastRemaining, true
 }
 
 // renewed applies the answer to a grant or a renewal with this TTL, and schedules the next renewal.
@@ -247,7 +248,7 @@ func (l *Lease) renewed(ttl, sent, answered, remaining time.Duration) {
 		l.adapt(answered)
 	}
 	// A longer TTL is needed now.
-	isUrgent := l.terms.ttl > ttl
+	isUrgent := l.renewalParams.ttl > ttl
 	l.renewingSince = 0
 	l.extend(sent, remaining)
 	if l.changed != nil {
@@ -259,7 +260,7 @@ func (l *Lease) renewed(ttl, sent, answered, remaining time.Duration) {
 	if isUrgent {
 		early, due = 0, 0
 	}
-	l.client.keeper.plan(l, early, due)
+	l.client.renewer.plan(l, early, due)
 }
 
 // extend moves the deadline. The caller has the mutex.
@@ -268,7 +269,7 @@ func (l *Lease) extend(sent, remaining time.Duration) {
 		return
 	}
 	l.deadline = max(l.deadline, deadlineOf(sent, remaining))
-	l.span, l.lastErr = remaining, nil
+	l.lastRemaining, l.lastErr = remaining, nil
 	untilRisk := l.deadline - l.margin - now()
 	if l.timer == nil {
 		l.timer = time.AfterFunc(untilRisk, l.tick)
@@ -306,19 +307,19 @@ func (l *Lease) tick() {
 func (l *Lease) failed(err error) {
 	l.mu.Lock()
 	l.lastErr = err
-	pause := min(max(l.span/20, renewalPauseMin), time.Second)
+	pause := min(max(l.lastRemaining/20, renewalPauseMin), time.Second)
 	l.mu.Unlock()
 	due := now() + pause
-	l.client.keeper.plan(l, due-pause/2, due)
+	l.client.renewer.plan(l, due-pause/2, due)
 }
 
 // suspect renews the lease now, to find out whether it has ended.
-func (l *Lease) suspect() { l.client.keeper.hurry(l.renewer()) }
+func (l *Lease) suspect() { l.client.renewer.renewSoon(l.renewedLease()) }
 
 // loseClaim loses a lease whose claim is gone. A child without a TTL would not expire, so it is revoked.
 func (l *Lease) loseClaim() {
 	if l.lose(ClaimDeleted, nil); l.follows && lossOf(l.ctx).Loss == ClaimDeleted {
-		l.client.revocations.add(revocation{reason: "its claim was deleted"}, int64(l.id))
+		l.client.revoker.add(revocation{reason: "its claim was deleted"}, int64(l.id))
 	}
 }
 
@@ -350,9 +351,9 @@ func (l *Lease) forget() {
 		delete(c.leases, l.id)
 	}
 	c.mu.Unlock()
-	c.keeper.drop(l)
+	c.renewer.drop(l)
 	if l.follows {
-		c.rollCall.remove(l)
+		c.leaseMonitor.remove(l)
 	}
 	if l.parent != nil {
 		l.parent.mu.Lock()

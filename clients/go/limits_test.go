@@ -58,8 +58,8 @@ func TestLockCallsDoNotOutlastTheirDeadlinesByMuch(t *testing.T) {
 	c, client, ctx := start(t, 1)
 	session := c.session(client)
 	c.hang(0)
-	// With a second for each call, this would exceed the patience.
-	for i := range int(patience/time.Second) + 1 {
+	// With a second for each call, this would exceed testTimeout.
+	for i := range int(testTimeout/time.Second) + 1 {
 		limited, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
 		fails(t, errOf(session.Lock(limited, fmt.Sprint(i))), context.DeadlineExceeded)
 		cancel()

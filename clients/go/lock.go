@@ -1,4 +1,4 @@
-// A lock that is held.
+// The handle that a caller gets for an acquired lock. It has the fencing token, reports the loss of the lock, and releases it.
 
 package tenure
 
@@ -18,18 +18,18 @@ const guardDelay = 10 * time.Millisecond
 
 // Lock is a held lock, from [Session.Lock], [Session.LockShared] or [Session.Acquire].
 type Lock struct {
-	*holding
-	isUnlocked bool // guarded by holding.mu
+	*acquisition
+	isUnlocked bool // guarded by acquisition.mu
 }
 
-// holding is what a lock shares with its re-entries.
-type holding struct {
-	session *Session
-	line    *line
-	claim   *claim
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	guard   *time.Timer
+// acquisition is what a lock shares with its re-entries.
+type acquisition struct {
+	session    *Session
+	localQueue *localQueue
+	claim      *claim
+	ctx        context.Context
+	cancel     context.CancelCauseFunc
+	guard      *time.Timer
 	// endTerm is set by [Client.Lead]. It ends the context of the work, which is not derived from ctx.
 	endTerm context.CancelCauseFunc
 
@@ -37,14 +37,14 @@ type holding struct {
 	entries int
 }
 
-func newLock(s *Session, line *line, c *claim, revision int64) *Lock {
-	h := &holding{session: s, line: line, claim: c, entries: 1}
+func newLock(s *Session, localQueue *localQueue, c *claim, revision int64) *Lock {
+	h := &acquisition{session: s, localQueue: localQueue, claim: c, entries: 1}
 	h.ctx, h.cancel = context.WithCancelCause(s.ctx)
 	h.guard = time.AfterFunc(guardDelay, func() { c.guard(h.ctx, revision, h.lose) })
-	return &Lock{holding: h}
+	return &Lock{acquisition: h}
 }
 
-func (h *holding) lose() {
+func (h *acquisition) lose() {
 	lost := h.claim.lost(ClaimDeleted)
 	if h.cancel(lost); context.Cause(h.ctx) == lost {
 		h.session.client.log.Warn("a lock is lost", "lock", h.claim.name, "error", lost)
@@ -99,7 +99,7 @@ func (l *Lock) Reenter() (*Lock, error) {
 		return nil, err
 	}
 	l.entries++
-	return &Lock{holding: l.holding}, nil
+	return &Lock{acquisition: l.acquisition}, nil
 }
 
 // Unlock ends the context of the lock, and then releases it. If the cluster does not answer, the release continues in the background.
@@ -129,18 +129,18 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	if context.Cause(ctx) == released {
 		ctx = context.WithoutCancel(ctx)
 	}
-	s.stopContending(l.line)
+	s.stopContending(l.localQueue)
 	if lost == nil {
 		wasGone, err := c.leave(ctx)
 		if err != nil {
-			go s.leaveSurely(l.line, c)
+			go s.leaveWithRetries(l.localQueue, c)
 			return err
 		} else if wasGone {
 			s.suspect()
 			lost = c.lost(ClaimDeleted)
 		}
 	}
-	s.left(l.line, c)
+	s.left(l.localQueue, c)
 	return lost
 }
 

@@ -27,7 +27,7 @@ func TestWaitersGetTheLockInOrder(t *testing.T) {
 		c.untilKeys(client, "a/", i+2)
 	}
 	for _, waiter := range waiters {
-		derived, cancel := context.WithTimeout(holder.Context(), patience)
+		derived, cancel := context.WithTimeout(holder.Context(), testTimeout)
 		ok(t, holder.Unlock(derived))
 		cancel()
 		c.lost(holder.Context(), tenure.Released)

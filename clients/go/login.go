@@ -1,4 +1,4 @@
-// Logins with a password that do not depend on a member that hangs.
+// Logs in with a password, and shares the token among calls. A login fails over like any other request, so a hung member cannot block it.
 
 package tenure
 
@@ -24,8 +24,8 @@ type login struct {
 	clientv3.Auth
 	client *Client
 	last   atomic.Pointer[loginResult]
-	// turn has a value during a login. Callers that wait for it share its result.
-	turn chan struct{}
+	// mutex has a value during a login. Callers that wait for it share its result.
+	mutex chan struct{}
 }
 
 type loginResult struct {
@@ -41,8 +41,8 @@ func (l *login) Authenticate(ctx context.Context, name, password string) (*clien
 		oldest -= tokenAgeMax
 	}
 	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
+	case l.mutex <- struct{}{}:
+		defer func() { <-l.mutex }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -51,8 +51,9 @@ func (l *login) Authenticate(ctx context.Context, name, password string) (*clien
 	}
 	// The login is no attempt of the write that needs it.
 	ctx = context.WithValue(context.WithValue(ctx, writeIDKey{}, nil), sentFlag{}, nil)
-	// The call that needs the token may have taken the last turn.
-	response, err := raceAt(ctx, l.client, l.client.usualPace(), func(ctx context.Context, m *member) (*pb.AuthenticateResponse, error) {
+	// The call that needs the token may have taken the last free slot in Client.calls.
+	timeouts := l.client.defaultTimeouts()
+	response, err := hedgedAt(ctx, l.client, timeouts, func(ctx context.Context, m *member) (*pb.AuthenticateResponse, error) {
 		return pb.NewAuthClient(m).Authenticate(ctx, &pb.AuthenticateRequest{Name: name, Password: password})
 	})
 	result := &loginResult{response: (*clientv3.AuthenticateResponse)(response), at: now()}

@@ -1,4 +1,4 @@
-// Some calls go on without a key that the user may not use. A failed login is also an ErrPermission, but says nothing about keys.
+// Tests that a failed login is not mistaken for a missing permission. Both are an ErrPermission, but some calls ignore the latter.
 
 package tenure_test
 

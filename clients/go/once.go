@@ -32,7 +32,7 @@ func once[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (none T
 		var wasSent atomic.Bool
 		limited, cancel := context.WithTimeout(context.WithValue(ctx, sentFlag{}, &wasSent), c.timeout)
 		// If the member hangs, the next write goes to another one.
-		slow := time.AfterFunc(headStart, c.checkMember)
+		slow := time.AfterFunc(hedgeDelay, c.checkMember)
 		value, err := attempt(limited, m)
 		slow.Stop()
 		if cancel(); !isUnanswered(err) {

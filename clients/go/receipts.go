@@ -1,4 +1,5 @@
-// Finds out which endpoints keep receipts for writes with IDs. One of several may be a proxy that drops the IDs.
+// Finds out which endpoints support write IDs. The cluster keeps a record, the receipt, of each write with an ID, so that it does not apply
+// a retry twice. Each endpoint is asked separately, because it may be a proxy that drops the IDs.
 
 package tenure
 
@@ -93,7 +94,7 @@ func (c *Client) queryReceipts() *receiptsQuery {
 		go func() {
 			defer close(query.done)
 			ask := func(ctx context.Context, m *member) (*receipts, error) { return m.askReceipts(ctx) }
-			query.result, query.err = race(c.ctx, c, c.usualPace().headStart, c.timeout, ask)
+			query.result, query.err = hedged(c.ctx, c, c.defaultTimeouts().hedgeDelay, c.timeout, ask)
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.receiptsQuery = nil

@@ -25,8 +25,9 @@ const (
 	clockCheckInterval = 500 * time.Millisecond
 )
 
-// terms is what the leases in one message have in common. The TTL is part of it, because the server delays a renewal by a part of the TTL.
-type terms struct {
+// renewalParams is what the leases in one message have in common. The TTL is part of it, because the server delays a renewal by
+// a part of the TTL.
+type renewalParams struct {
 	cluster uint64
 	ttl     time.Duration
 	secret  string
@@ -35,34 +36,34 @@ type terms struct {
 	adapts  bool
 }
 
-// appointment is the next renewal of a lease. It takes place at due, or from early on together with others.
-type appointment struct {
+// scheduledRenewal is the next renewal of a lease. It takes place at due, or from early on together with others.
+type scheduledRenewal struct {
 	lease      *Lease
 	early, due time.Duration
-	// index is the place in the agenda, or -1 during a renewal and after the loss.
+	// index is the position in the renewalQueue, or -1 during a renewal and after the loss.
 	index int
 	// isUrgent asks for another renewal right after the current one.
 	isUrgent bool
 }
 
-// agenda is a heap of appointments, ordered by due.
-type agenda []*appointment
+// renewalQueue is a heap of scheduled renewals, ordered by due.
+type renewalQueue []*scheduledRenewal
 
-func (a agenda) Len() int           { return len(a) }
-func (a agenda) Less(i, j int) bool { return a[i].due < a[j].due }
+func (a renewalQueue) Len() int           { return len(a) }
+func (a renewalQueue) Less(i, j int) bool { return a[i].due < a[j].due }
 
-func (a agenda) Swap(i, j int) {
+func (a renewalQueue) Swap(i, j int) {
 	a[i], a[j] = a[j], a[i]
 	a[i].index, a[j].index = i, j
 }
 
-func (a *agenda) Push(x any) {
-	next := x.(*appointment)
+func (a *renewalQueue) Push(x any) {
+	next := x.(*scheduledRenewal)
 	next.index = len(*a)
 	*a = append(*a, next)
 }
 
-func (a *agenda) Pop() any {
+func (a *renewalQueue) Pop() any {
 	end := len(*a) - 1
 	last := (*a)[end]
 	last.index = -1
@@ -70,13 +71,13 @@ func (a *agenda) Pop() any {
 	return last
 }
 
-// keeper renews all leases of a client. A lease has at most one renewal on its way.
-type keeper struct {
+// renewer renews all leases of a client. A lease has at most one renewal on its way.
+type renewer struct {
 	client *Client
 	wake   chan struct{}
 
-	mu     sync.Mutex // also guards the appointments
-	agenda agenda
+	mu           sync.Mutex // also guards the scheduled renewals
+	renewalQueue renewalQueue
 }
 
 // schedule returns the earliest and the latest time for the next renewal.
@@ -93,7 +94,7 @@ func schedule(sent, remaining time.Duration) (early, due time.Duration) {
 }
 
 // plan schedules the first renewal of a lease, or the one after a renewal has ended.
-func (k *keeper) plan(l *Lease, early, due time.Duration) {
+func (k *renewer) plan(l *Lease, early, due time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if l.ctx.Err() != nil {
@@ -104,34 +105,34 @@ func (k *keeper) plan(l *Lease, early, due time.Duration) {
 		early, due = 0, 0
 	}
 	next.early, next.due, next.isUrgent = early, due, false
-	heap.Push(&k.agenda, next)
+	heap.Push(&k.renewalQueue, next)
 	if next.index == 0 {
 		signal(k.wake)
 	}
 }
 
-// hurry renews a lease as soon as possible.
-func (k *keeper) hurry(l *Lease) {
+// renewSoon renews a lease as soon as possible.
+func (k *renewer) renewSoon(l *Lease) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if next := &l.next; next.index < 0 {
 		next.isUrgent = true
 	} else {
 		next.early, next.due = 0, 0
-		heap.Fix(&k.agenda, next.index)
+		heap.Fix(&k.renewalQueue, next.index)
 		signal(k.wake)
 	}
 }
 
-func (k *keeper) drop(l *Lease) {
+func (k *renewer) drop(l *Lease) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if l.next.index >= 0 {
-		heap.Remove(&k.agenda, l.next.index)
+		heap.Remove(&k.renewalQueue, l.next.index)
 	}
 }
 
-func (k *keeper) run() {
+func (k *renewer) run() {
 	for ctx := k.client.ctx; ctx.Err() == nil; {
 		leases, alarm := k.takeDue()
 		if len(leases) > 0 {
@@ -149,51 +150,51 @@ func (k *keeper) run() {
 }
 
 // takeDue returns the leases to renew now, or else when to look again.
-func (k *keeper) takeDue() (leases []*Lease, alarm <-chan time.Time) {
+func (k *renewer) takeDue() (leases []*Lease, alarm <-chan time.Time) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if len(k.agenda) == 0 {
-		k.agenda = nil
+	if len(k.renewalQueue) == 0 {
+		k.renewalQueue = nil
 		return nil, nil
 	}
 	at := now()
-	if pause := k.agenda[0].due - at; pause > 0 {
+	if pause := k.renewalQueue[0].due - at; pause > 0 {
 		return nil, time.After(min(pause, clockCheckInterval))
 	}
-	for len(k.agenda) > 0 && k.agenda[0].early <= at {
-		leases = append(leases, heap.Pop(&k.agenda).(*appointment).lease)
+	for len(k.renewalQueue) > 0 && k.renewalQueue[0].early <= at {
+		leases = append(leases, heap.Pop(&k.renewalQueue).(*scheduledRenewal).lease)
 	}
 	return leases, nil
 }
 
-func (k *keeper) start(leases []*Lease) {
+func (k *renewer) start(leases []*Lease) {
 	slices.SortFunc(leases, func(a, b *Lease) int { return cmp.Compare(a.id, b.id) })
-	groups, spans, at := map[terms][]*Lease{}, map[terms]time.Duration{}, now()
+	groups, shortest, at := map[renewalParams][]*Lease{}, map[renewalParams]time.Duration{}, now()
 	for _, l := range leases {
-		if t, span, isHeld := l.beginRenewal(at); isHeld {
+		if t, lastRemaining, isHeld := l.beginRenewal(at); isHeld {
 			groups[t] = append(groups[t], l)
-			spans[t] = min(cmp.Or(spans[t], span), span)
+			shortest[t] = min(cmp.Or(shortest[t], lastRemaining), lastRemaining)
 		}
 	}
 	for t, group := range groups {
 		for batch := range slices.Chunk(group, batchMax) {
-			go k.renew(batch, t, spans[t])
+			go k.renew(batch, t, shortest[t])
 		}
 	}
 }
 
-// renew sends one message. span is the shortest time that one of the leases got with its last answer.
-func (k *keeper) renew(leases []*Lease, t terms, span time.Duration) {
+// renew sends one message. lastRemaining is the shortest time that one of the leases got with its last answer.
+func (k *renewer) renew(leases []*Lease, t renewalParams, lastRemaining time.Duration) {
 	c, ids := k.client, make([]int64, len(leases))
 	for i, l := range leases {
 		ids[i] = int64(l.id)
 	}
-	timeout := min(max(span/2, t.ttl/3, 100*time.Millisecond), 5*time.Second)
+	timeout := min(max(lastRemaining/2, t.ttl/3, 100*time.Millisecond), 5*time.Second)
 	if t.adapts {
 		// The TTL grows only if the slow answer is awaited.
-		timeout = max(timeout, span)
+		timeout = max(timeout, lastRemaining)
 	}
-	answer, err := c.renew(c.ctx, t, ids, span, timeout)
+	answer, err := c.renew(c.ctx, t, ids, lastRemaining, timeout)
 	if err != nil && c.ctx.Err() == nil {
 		c.log.Warn("a renewal failed", "lease_count", len(leases), "error", err)
 	}
@@ -229,14 +230,14 @@ type renewal struct {
 	sent time.Duration
 }
 
-// renew returns the first answer of a member. The shorter the span, the earlier the other members are asked.
-func (c *Client) renew(ctx context.Context, t terms, ids []int64, span, timeout time.Duration) (renewal, error) {
+// renew returns the first answer of a member. The shorter lastRemaining is, the earlier the other members are asked.
+func (c *Client) renew(ctx context.Context, t renewalParams, ids []int64, lastRemaining, timeout time.Duration) (renewal, error) {
 	request := &tenurepb.KeepAliveRequest{Ids: ids, Secret: t.secret, ExpectedTtlMs: uint64(t.ttl.Milliseconds())}
 	if t.setsTTL {
 		request.TtlMs = request.ExpectedTtlMs
 	}
-	headStart := max(min(span/18, time.Second)+serverDelay(t.ttl), renewalPauseMin)
-	return race(ctx, c, headStart, timeout, func(ctx context.Context, m *member) (renewal, error) {
+	hedgeDelay := max(min(lastRemaining/18, time.Second)+serverDelay(t.ttl), renewalPauseMin)
+	return hedged(ctx, c, hedgeDelay, timeout, func(ctx context.Context, m *member) (renewal, error) {
 		answer, err := m.renew(ctx, request)
 		if err == nil && answer.Header.GetClusterId() != t.cluster {
 			err = errOtherCluster

@@ -1,4 +1,4 @@
-// Revokes leases. What this program has given up is revoked in the background until that succeeds.
+// Revokes leases. If the revocation of this program's own lease fails, it is retried in the background until it succeeds.
 
 package tenure
 
@@ -58,7 +58,7 @@ func (c *Client) revoke(ctx context.Context, reason string, own []*Lease, others
 	}
 	for r, ids := range groups {
 		if mayPassLater(err) {
-			c.revocations.add(r, ids...)
+			c.revoker.add(r, ids...)
 		} else if failure := c.release(ctx, r, ids); failure != nil {
 			err = failure
 		}
@@ -73,7 +73,7 @@ func (c *Client) revoke(ctx context.Context, reason string, own []*Lease, others
 func (c *Client) release(ctx context.Context, r revocation, ids []int64) error {
 	err := c.sendRevocation(ctx, r, ids)
 	if err != nil && (ctx.Err() != nil || mayPassLater(err)) {
-		c.revocations.add(r, ids...)
+		c.revoker.add(r, ids...)
 	}
 	return err
 }
@@ -96,8 +96,8 @@ func (c *Client) sendRevocation(ctx context.Context, r revocation, ids []int64) 
 	return nil
 }
 
-// revocations has the leases that wait to be revoked. It has only leases that this client has granted, and each of them once.
-type revocations struct {
+// revoker has the leases that wait to be revoked. It has only leases that this client has granted, and each of them once.
+type revoker struct {
 	client *Client
 
 	mu sync.Mutex
@@ -105,7 +105,7 @@ type revocations struct {
 	waiting map[int64]revocation
 }
 
-func (q *revocations) add(r revocation, ids ...int64) {
+func (q *revoker) add(r revocation, ids ...int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.waiting == nil {
@@ -117,7 +117,7 @@ func (q *revocations) add(r revocation, ids ...int64) {
 	}
 }
 
-func (q *revocations) run() {
+func (q *revoker) run() {
 	c := q.client
 	for groups := q.take(); len(groups) > 0; groups = q.take() {
 		for r, ids := range groups {
@@ -135,7 +135,7 @@ func (q *revocations) run() {
 	}
 }
 
-func (q *revocations) take() map[revocation][]int64 {
+func (q *revoker) take() map[revocation][]int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	groups := map[revocation][]int64{}

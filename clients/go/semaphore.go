@@ -1,4 +1,4 @@
-// Semaphores: locks with several permits. The key NAME has their number, and outlives the holders.
+// Semaphores: locks that several callers can hold at once. The key NAME stores the number of permits, and stays when all holders have left.
 
 package tenure
 

@@ -21,8 +21,8 @@ import (
 	tenure "github.com/tenure/tenure/clients/go"
 )
 
-// patience limits every wait. It is reached only if a test fails.
-const patience = 40 * time.Second
+// testTimeout limits every wait. It is reached only if a test fails.
+const testTimeout = 40 * time.Second
 
 type cluster struct {
 	testing.TB
@@ -51,7 +51,7 @@ func launch(t testing.TB, count int, scheme string, flags ...string) *cluster {
 	if test, ok := t.(*testing.T); ok {
 		test.Parallel()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	c := &cluster{TB: t, ctx: ctx}
 	var peers []string
@@ -85,8 +85,8 @@ func (c *cluster) connect(config clientv3.Config, options ...tenure.Option) *ten
 	if config.Endpoints == nil {
 		config.Endpoints = c.endpoints
 	}
-	config.Logger, config.DialTimeout = zap.NewNop(), patience
-	client := must(tenure.Connect(config, append([]tenure.Option{tenure.WithRequestTimeout(patience)}, options...)...))(c)
+	config.Logger, config.DialTimeout = zap.NewNop(), testTimeout
+	client := must(tenure.Connect(config, append([]tenure.Option{tenure.WithRequestTimeout(testTimeout)}, options...)...))(c)
 	c.Cleanup(func() { client.Close() })
 	return client
 }
@@ -109,7 +109,7 @@ func (c *cluster) run(args ...string) string {
 }
 
 func (c *cluster) command(args ...string) *exec.Cmd {
-	flags := []string{"--endpoints", strings.Join(c.endpoints, ","), "--command-timeout", patience.String()}
+	flags := []string{"--endpoints", strings.Join(c.endpoints, ","), "--command-timeout", testTimeout.String()}
 	return exec.CommandContext(c.ctx, os.Getenv("TENURE_BIN"), append(flags, args...)...)
 }
 
@@ -157,7 +157,7 @@ func receive[T any](t testing.TB, channel <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-channel:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("timed out")
 	}
 	return value

@@ -1,4 +1,4 @@
-// Sessions, and the locks that they can take.
+// Sessions, and their methods that acquire locks. A session is a lease that the client renews. Its locks are released when it ends.
 
 package tenure
 
@@ -12,10 +12,10 @@ import (
 type Session struct {
 	*Lease
 
-	mu    sync.Mutex
-	lines map[string]*line
-	// strays has the names of the requests to enter a queue that may still be applied. It is nil unless sweep runs.
-	strays map[*doubt]string
+	mu          sync.Mutex
+	localQueues map[string]*localQueue
+	// orphans has the names of the requests to enter a queue that may still be applied. It is nil unless sweep runs.
+	orphans map[*pendingAttempts]string
 }
 
 // SessionOption configures a [Session].

@@ -54,11 +54,11 @@ func TestLargeMessagesCrossASlowLinkOnce(t *testing.T) {
 	}
 	// The response takes twice as long as the timeout.
 	run(5*time.Second, func(client *tenure.Client) error { return errOf(client.Get(ctx, "big")) })
-	run(patience, func(client *tenure.Client) error { return errOf(client.PutWithTTL(ctx, "a", value, time.Minute)) })
-	run(patience, func(client *tenure.Client) error {
+	run(testTimeout, func(client *tenure.Client) error { return errOf(client.PutWithTTL(ctx, "a", value, time.Minute)) })
+	run(testTimeout, func(client *tenure.Client) error {
 		return errOf(client.Txn(ctx).Then(clientv3.OpPut("b", value)).Commit())
 	})
-	run(patience, func(client *tenure.Client) (err error) {
+	run(testTimeout, func(client *tenure.Client) (err error) {
 		for _, err = range client.WatchPrefix(ctx, "big", revision-1) {
 			break
 		}

@@ -71,7 +71,7 @@ func subscribe[S any](ctx context.Context, c *Client, open attemptFunc[S], read 
 		err = read(subscription{streams, cancel, o.traffic}, o.stream)
 	}
 	switch {
-	case errors.Is(err, errEnough):
+	case errors.Is(err, errWatchStopped):
 		return err
 	case c.ctx.Err() != nil:
 		return ErrClosed
@@ -152,7 +152,7 @@ func (w *watchdog) judge(s subscription, send func(*pb.WatchRequest), readsOn <-
 		timer.Reset(pingTimeout << w.doublings.Load())
 	}
 	for {
-		// A wish for a ping waits for the response to the last one.
+		// A request for a ping waits for the response to the last one.
 		wantsPing := w.ping
 		if hasPinged {
 			wantsPing = nil

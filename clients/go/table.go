@@ -87,7 +87,7 @@ func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest)
 				}
 				changes := LeaseChanges{response.Leases, response.Position, response.HistoryLost, hasBegun && response == stream.first}
 				if position, hasBegun = response.Position, true; !yield(changes, nil) {
-					return errEnough
+					return errWatchStopped
 				}
 			}
 			return err
@@ -106,7 +106,7 @@ func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest)
 				return opened{stream, first}, err
 			}, read)
 		}
-		if !errors.Is(err, errEnough) {
+		if !errors.Is(err, errWatchStopped) {
 			yield(LeaseChanges{}, err)
 		}
 	}

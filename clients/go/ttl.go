@@ -1,4 +1,5 @@
-// Changes the TTL of a lease: on request, or by the time that its renewals take.
+// Changes the TTL of a lease, either on request or automatically. An adaptive TTL grows when renewals are slow, and shrinks when they are
+// fast.
 
 package tenure
 
@@ -47,13 +48,13 @@ func (l *Lease) SetTTL(ctx context.Context, ttl time.Duration) error {
 	}
 	ttl = ttl.Truncate(time.Millisecond)
 	l.mu.Lock()
-	l.terms.ttl, l.terms.setsTTL = ttl, true
+	l.renewalParams.ttl, l.renewalParams.setsTTL = ttl, true
 	l.mu.Unlock()
 	l.suspect()
 	for timeout := time.After(l.client.timeout); ; {
 		l.mu.Lock()
 		// A later call may have asked for another TTL.
-		isDone, lastErr, changed := l.ttl == l.terms.ttl, l.lastErr, l.nextChange()
+		isDone, lastErr, changed := l.ttl == l.renewalParams.ttl, l.lastErr, l.nextChange()
 		l.mu.Unlock()
 		if isDone {
 			return l.Err()
@@ -75,11 +76,11 @@ func (l *Lease) SetTTL(ctx context.Context, ttl time.Duration) error {
 
 // adapt chooses the TTL for the next renewal, after one was answered. The caller has the mutex.
 func (l *Lease) adapt(answered time.Duration) {
-	if !l.terms.adapts {
+	if !l.renewalParams.adapts {
 		return
 	}
 	l.slowest = max(answered-l.renewingSince, l.slowest-l.slowest/8)
 	if ttl := l.spec.Adapt.next(l.ttl, l.slowest); ttl != l.ttl {
-		l.terms.ttl, l.terms.setsTTL = ttl, true
+		l.renewalParams.ttl, l.renewalParams.setsTTL = ttl, true
 	}
 }

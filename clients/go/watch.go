@@ -1,4 +1,4 @@
-// Watches of keys that leave a member that hangs. Those of etcd's client stay with it.
+// Watches keys. If the member hangs, the watch resumes on another member. A watch of etcd's client would stay with the hung member.
 
 package tenure
 
@@ -23,21 +23,21 @@ import (
 const probeInterval = 500 * time.Millisecond
 
 var (
-	errCompacted = fmt.Errorf("tenure: the watch cannot continue; read the keys again: %w", rpctypes.ErrCompacted)
-	errEnough    = errors.New("the watch is no longer needed")
+	errCompacted    = fmt.Errorf("tenure: the watch cannot continue; read the keys again: %w", rpctypes.ErrCompacted)
+	errWatchStopped = errors.New("the watch is no longer needed")
 )
 
-// span is a key, or a range if it has an end.
-type span struct{ key, end []byte }
+// keyRange is a key, or a range if it has an end.
+type keyRange struct{ key, end []byte }
 
-func prefixSpan(prefix string) span {
+func prefixRange(prefix string) keyRange {
 	if prefix == "" {
-		return span{[]byte{0}, []byte{0}}
+		return keyRange{[]byte{0}, []byte{0}}
 	}
-	return span{[]byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix))}
+	return keyRange{[]byte(prefix), []byte(clientv3.GetPrefixRangeEnd(prefix))}
 }
 
-func (s span) watchAfter(revision, id int64) *pb.WatchRequest {
+func (s keyRange) watchAfter(revision, id int64) *pb.WatchRequest {
 	create := &pb.WatchCreateRequest{WatchId: id, Key: s.key, RangeEnd: s.end, StartRevision: revision + 1}
 	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}
 }
@@ -49,7 +49,7 @@ func (s span) watchAfter(revision, id int64) *pb.WatchRequest {
 // [rpctypes.ErrCompacted] if changes may be missing.
 func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) iter.Seq2[*clientv3.Event, error] {
 	return func(yield func(*clientv3.Event, error) bool) {
-		keys, revision := prefixSpan(prefix), after
+		keys, revision := prefixRange(prefix), after
 		var err error
 		if revision < 0 {
 			err = invalid("the revision must not be negative, but is %d", revision)
@@ -64,7 +64,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, after int64) it
 				return !slices.ContainsFunc(events, func(event *clientv3.Event) bool { return !yield(event, nil) })
 			})
 		}
-		if !errors.Is(err, errEnough) {
+		if !errors.Is(err, errWatchStopped) {
 			yield(nil, err)
 		}
 	}
@@ -81,7 +81,7 @@ type mirroring struct {
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false.
 // cluster is the one that the revision is from, or 0 for the first one that answers.
 func (c *Client) watch(
-	ctx context.Context, keys span, cluster uint64, revision int64, mirror mirroring, handle func([]*clientv3.Event, int64) bool,
+	ctx context.Context, keys keyRange, cluster uint64, revision int64, mirror mirroring, handle func([]*clientv3.Event, int64) bool,
 ) error {
 	type opened struct {
 		pb.Watch_WatchClient
@@ -131,7 +131,7 @@ func (c *Client) watch(
 					revision = max(revision, response.Header.GetRevision())
 				}
 				if (len(response.Events) > 0 || mirror.watchdog != nil) && !handle(response.Events, revision) {
-					return errEnough
+					return errWatchStopped
 				}
 			}
 			return err
@@ -144,7 +144,7 @@ func (c *Client) watch(
 
 // checkHistory returns errCompacted if the server's data was replaced since the copy was made. Such a server has the same cluster ID,
 // and may soon have a higher revision.
-func (c *Client) checkHistory(ctx context.Context, s span, copied keyValues, revision int64) error {
+func (c *Client) checkHistory(ctx context.Context, s keyRange, copied keyValues, revision int64) error {
 	request := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Revision: revision, Limit: 1}
 	request.SortTarget, request.SortOrder = pb.RangeRequest_MOD, pb.RangeRequest_DESCEND
 	if copied.isSmall() {

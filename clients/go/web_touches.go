@@ -1,4 +1,5 @@
-// Collects the renewals of web sessions. A session has many requests, and many sessions are in use at a time.
+// Batches the renewals of web sessions. Each request of a visitor touches the session, which restarts its idle timeout. One renewal serves
+// many touches, unless a session is about to expire.
 
 package tenure
 

@@ -24,7 +24,7 @@ var (
 
 // recipeWrite sends a write with an ID if the cluster supports that, and otherwise once.
 func recipeWrite[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (T, error) {
-	w := identified[T]{client: c, pace: c.usualPace(), doubt: new(doubt), attempt: attempt}
+	w := writeWithID[T]{client: c, callTimeouts: c.defaultTimeouts(), pendingAttempts: new(pendingAttempts), attempt: attempt}
 	value, err := w.send(ctx)
 	if err == errNoReceipts {
 		return once(ctx, c, attempt)
@@ -34,12 +34,12 @@ func recipeWrite[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) 
 	return value, err
 }
 
-// identified is one write with an ID.
-type identified[T any] struct {
-	client  *Client
-	pace    pace
-	doubt   *doubt
-	attempt attemptFunc[T]
+// writeWithID is one write with an ID.
+type writeWithID[T any] struct {
+	client          *Client
+	callTimeouts    callTimeouts
+	pendingAttempts *pendingAttempts
+	attempt         attemptFunc[T]
 
 	// mayHaveSucceeded is also set by an attempt whose answer comes too late for the caller.
 	mayHaveSucceeded atomic.Bool
@@ -47,11 +47,13 @@ type identified[T any] struct {
 	isUnknown bool
 }
 
-func (w *identified[T]) mayBeApplied() bool { return !w.doubt.isSettled() || w.mayHaveSucceeded.Load() }
+func (w *writeWithID[T]) mayBeApplied() bool {
+	return !w.pendingAttempts.isSettled() || w.mayHaveSucceeded.Load()
+}
 
-func (w *identified[T]) send(ctx context.Context) (none T, _ error) {
+func (w *writeWithID[T]) send(ctx context.Context) (none T, _ error) {
 	c := w.client
-	for end, pause := now()+c.timeout, retryPause; ; pause = min(2*pause, headStart) {
+	for end, pause := now()+c.timeout, retryPause; ; pause = min(2*pause, hedgeDelay) {
 		r, err := c.currentReceipts(ctx)
 		if err != nil {
 			return none, err
@@ -64,7 +66,7 @@ func (w *identified[T]) send(ctx context.Context) (none T, _ error) {
 		}
 		if isOutOfDate(err) || errors.Is(err, ErrPermission) || errors.Is(err, ErrInvalid) {
 			// In a slow cluster, the other attempts are about to be refused too.
-			for limit := now() + repeatAfter; !w.doubt.isSettled() && now() < limit && sleep(ctx, retryPause); {
+			for limit := now() + repeatAfter; !w.pendingAttempts.isSettled() && now() < limit && sleep(ctx, retryPause); {
 			}
 		}
 		switch {
@@ -85,8 +87,8 @@ func (w *identified[T]) send(ctx context.Context) (none T, _ error) {
 }
 
 // sendAs sends all attempts with one ID, and only to endpoints that keep receipts.
-func (w *identified[T]) sendAs(ctx context.Context, id string) (T, error) {
-	write := tracked(w.doubt, func(ctx context.Context, m *member) (T, error) {
+func (w *writeWithID[T]) sendAs(ctx context.Context, id string) (T, error) {
+	write := tracked(w.pendingAttempts, func(ctx context.Context, m *member) (T, error) {
 		value, err := w.attempt(context.WithValue(ctx, writeIDKey{}, id), m)
 		// A proxy's own errors, such as HTTP 408, have the code Unknown.
 		if err == nil || code(err) == codes.Unknown && !isUnanswered(err) && !isDeclined(err) {
@@ -95,7 +97,7 @@ func (w *identified[T]) sendAs(ctx context.Context, id string) (T, error) {
 		return value, err
 	})
 	for {
-		value, err := callAt(ctx, w.client, w.pace, func(ctx context.Context, m *member) (none T, _ error) {
+		value, err := callAt(ctx, w.client, w.callTimeouts, func(ctx context.Context, m *member) (none T, _ error) {
 			switch keeps, err := m.keepsReceipts(ctx); {
 			case err != nil:
 				return none, err

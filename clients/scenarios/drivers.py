@@ -1,4 +1,6 @@
-"""Talks to a driver. README.md has the protocol."""
+"""Starts and controls a driver: a small program that turns the commands of a test into calls of one client library.
+README.md has the protocol.
+"""
 
 import json
 import signal

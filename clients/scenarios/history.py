@@ -1,4 +1,4 @@
-"""Checks what the workers on one lock have reported."""
+"""Checks mutual exclusion, from the reports of workers that compete for one lock."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -75,8 +75,8 @@ class Servers(Cluster):
         self._token = self.post("/v3/auth/authenticate", name="root", password="root")["token"]
 
     def tenure(self, *words: str) -> str:
-        patience = ["--dial-timeout=60s", "--command-timeout=60s"]
-        return run("tenure", f"--endpoints={self.endpoints}", *patience, *self.client_flags, *words)
+        timeouts = ["--dial-timeout=60s", "--command-timeout=60s"]
+        return run("tenure", f"--endpoints={self.endpoints}", *timeouts, *self.client_flags, *words)
 
     def post(self, path: str, **body: object) -> Any:
         """Repeats a request until it succeeds."""

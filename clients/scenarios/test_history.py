@@ -1,4 +1,4 @@
-"""The checker must find each kind of violation."""
+"""Tests that history.py finds each kind of violation."""
 
 import pytest
 

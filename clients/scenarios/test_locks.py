@@ -64,16 +64,16 @@ def test_readers_share_a_lock_and_do_not_overtake_a_writer(servers, start, langu
 
 
 @pytest.mark.parametrize(
-    ("stray", "kind"),
+    ("orphan", "kind"),
     [("\0shared", {}), ("\0permitted", {}), ("", {"shared": True}), ("\0shared", {"permits": 2})],
     ids=["shared-exclusive", "permit-exclusive", "exclusive-shared", "shared-permit"],
 )
-def test_a_stray_claim_of_another_kind_is_not_taken_up(servers, start, language, name, stray, kind):
+def test_a_stray_claim_of_another_kind_is_not_taken_up(servers, start, language, name, orphan, kind):
     driver, other = start(language), start(language)
     leases = [other.open(), driver.open()]
-    servers.put(f"{name}/{leases[1]:x}", stray, leases[1])
+    servers.put(f"{name}/{leases[1]:x}", orphan, leases[1])
     # If it can, it holds the lock together with the stray claim.
-    other.send("lock", name=name, **{"\0shared": {"shared": True}, "\0permitted": {"permits": 2}, "": {}}[stray])
+    other.send("lock", name=name, **{"\0shared": {"shared": True}, "\0permitted": {"permits": 2}, "": {}}[orphan])
     servers.wait_for_queue(name, leases[::-1])
 
     driver.send("lock", name=name, **kind)

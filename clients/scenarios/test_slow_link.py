@@ -39,5 +39,5 @@ def test_a_large_event_arrives(servers, driver, link, name):
     servers.put(f"{name}/key", value)
     servers.put(f"{name}/key", "end")
     eventually(lambda: [len(event["value"]) for event in driver.events("change")], [len(value), len("end")])
-    # A library that cannot see the bytes arrive may open the stream again, with more patience.
+    # A library that cannot see the bytes arrive may open the stream again, with a longer timeout.
     assert link.byte_count < 3 * len(value)

@@ -102,8 +102,8 @@ class Cluster:
 
     def etcdctl_command(self, *words: Word, at: Member | None = None) -> list[Word]:
         endpoints = at.client_url if at else self.endpoints
-        patience = ["--dial-timeout=60s", "--command-timeout=60s"]
-        return ["etcdctl", f"--endpoints={endpoints}", *patience, *self.client_flags, *words]
+        timeouts = ["--dial-timeout=60s", "--command-timeout=60s"]
+        return ["etcdctl", f"--endpoints={endpoints}", *timeouts, *self.client_flags, *words]
 
     def etcdctl(self, *words: Word, at: Member | None = None) -> str:
         return run(*self.etcdctl_command(*words, at=at)).strip()

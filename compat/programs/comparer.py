@@ -1,4 +1,6 @@
-"""Finds the differences between the results of two versions that could break a script. Additions are none."""
+"""Compares the output of two versions of Tenure, and reports the differences that could break a script. Added output
+is allowed.
+"""
 
 import contextlib
 import json

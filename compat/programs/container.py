@@ -51,9 +51,9 @@ class Container:
 
     def _shell(self, script: str) -> tuple[str, ...]:
         environment = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", "LANG=C.UTF-8")
-        patience = (f"TENURE_COMMAND_TIMEOUT={DEADLINE_SECONDS}s", f"TENURE_DIAL_TIMEOUT={DEADLINE_SECONDS}s")
+        timeouts = (f"TENURE_COMMAND_TIMEOUT={DEADLINE_SECONDS}s", f"TENURE_DIAL_TIMEOUT={DEADLINE_SECONDS}s")
         enter = ("nsenter", "--target", self._init, "--all", "--root", "--wd")
-        return (*enter, "/usr/bin/env", "--ignore-environment", *environment, *patience, "bash", "-e", "-o", "pipefail", "-c", script)
+        return (*enter, "/usr/bin/env", "--ignore-environment", *environment, *timeouts, "bash", "-e", "-o", "pipefail", "-c", script)
 
     def run(self, script: str, stdin: str = "") -> str:
         """Runs a script as root, and returns its output. It must succeed."""

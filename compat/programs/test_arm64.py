@@ -17,7 +17,7 @@ from registry import Agent
 from waiting import wait_for
 
 OLD_DATA = Path(__file__).parents[2] / "crates/tenure/tests/program/crash/old_data"
-PATIENCE = ["--dial-timeout=60s", "--command-timeout=60s"]
+TIMEOUTS = ["--dial-timeout=60s", "--command-timeout=60s"]
 ELECTIONS = ["--heartbeat-interval=300", "--election-timeout=3000"]
 
 pytestmark = pytest.mark.skipif("ARM64_PROGRAM" not in os.environ, reason="run it with: .ci/run long arm64")
@@ -35,7 +35,7 @@ def arm(tmp_path):
 
 
 def client(program, endpoints, *flags):
-    return lambda *words: run(program, f"--endpoints={endpoints}", *PATIENCE, *flags, *words).strip()
+    return lambda *words: run(program, f"--endpoints={endpoints}", *TIMEOUTS, *flags, *words).strip()
 
 
 def test_it_is_a_build_for_arm64(arm):

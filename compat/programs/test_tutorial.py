@@ -16,7 +16,7 @@ fg() { builtin fg > /dev/null; }
 trap 'kill $(jobs -p) 2> /dev/null; kill -CONT $(jobs -p) 2> /dev/null; wait' EXIT
 """
 # On a busy machine, a slow member must cause neither a timeout nor an election.
-PATIENCE = {"TENURE_COMMAND_TIMEOUT": "60s", "TENURE_DIAL_TIMEOUT": "60s", "TENURE_ELECTION_TIMEOUT": "3000"}
+TIMEOUTS = {"TENURE_COMMAND_TIMEOUT": "60s", "TENURE_DIAL_TIMEOUT": "60s", "TENURE_ELECTION_TIMEOUT": "3000"}
 
 JOB_MESSAGE = re.compile(r"\[\d+\][-+ ] .*|tutorial\.sh: line \d+: +\d+ (Killed|Terminated) .*")
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z|\b(\d+(\.\d+)?(ms|s|m))+\b")
@@ -75,7 +75,7 @@ def run_in_one_shell(processes, blocks):
     (processes.directory / "tutorial.sh").write_text(PROLOGUE + "".join(f"{block}echo {END_OF_STEP}\n" for block in blocks))
     temporary = processes.directory / "tmp"
     temporary.mkdir()
-    shell = processes.start("shell", "bash", "tutorial.sh", env={**PATIENCE, "TMPDIR": str(temporary)})
+    shell = processes.start("shell", "bash", "tutorial.sh", env={**TIMEOUTS, "TMPDIR": str(temporary)})
     try:
         shell.wait()
     finally:

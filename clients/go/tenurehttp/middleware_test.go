@@ -1,3 +1,5 @@
+// Tests of the middleware for web sessions.
+
 package tenurehttp_test
 
 import (

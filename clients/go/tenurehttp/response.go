@@ -1,4 +1,4 @@
-// Adds the cookie to a response, and knows when it is too late for that.
+// Wraps the http.ResponseWriter, to add the session's cookie before the headers are sent.
 
 package tenurehttp
 

@@ -22,8 +22,8 @@ import (
 	tenure "github.com/tenure/tenure/clients/go"
 )
 
-// patience is generous, because machines that run tests are often busy.
-const patience = time.Minute
+// startTimeout is generous, because machines that run tests are often busy.
+const startTimeout = time.Minute
 
 // supervisor kills the server and deletes its data when its standard input ends. That also happens if the test process is killed.
 const supervisor = `trap '' HUP INT QUIT TERM; dir=$1; shift; "$@" </dev/null & exec 2>/dev/null; read -r _; kill -9 $!; wait; rm -rf "$dir"`
@@ -74,7 +74,7 @@ func Launch(flags ...string) (*Server, error) {
 		// The exit code of the shell says nothing about the server.
 		_ = command.Wait()
 	})}
-	timeout := time.AfterFunc(patience, s.stop)
+	timeout := time.AfterFunc(startTimeout, s.stop)
 	defer timeout.Stop()
 	if s.Endpoint, err = awaitEndpoint(log); err != nil {
 		s.Stop()
@@ -94,7 +94,7 @@ func awaitEndpoint(log io.Reader) (string, error) {
 		}
 		fmt.Fprintln(&seen, lines.Text())
 	}
-	return "", fmt.Errorf("has exited, or was not ready within %v. Its log:\n%s", patience, &seen)
+	return "", fmt.Errorf("has exited, or was not ready within %v. Its log:\n%s", startTimeout, &seen)
 }
 
 // environment leaves out the settings for real clusters.

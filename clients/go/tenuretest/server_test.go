@@ -1,3 +1,5 @@
+// Tests of the server that users start in their own tests.
+
 package tenuretest_test
 
 import (

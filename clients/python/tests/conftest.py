@@ -19,12 +19,12 @@ import tenure
 PACKAGE = Path(__file__).resolve().parents[1]
 ROOT = PACKAGE.parents[1]
 BIN = os.path.abspath(os.environ.get("TENURE_BIN", ROOT / "target/debug/tenure"))
-PATIENCE = 60
+TIMEOUT = 60
 LIGHT = ["--unsafe-no-fsync", "--bcrypt-cost=4", "--wal-segment-bytes=8388608", "--ballast-bytes=0"]
 
 
 def until(condition):
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while not (found := condition()):
         assert time.monotonic() < end, "the condition did not come true"
         time.sleep(0.01)
@@ -36,7 +36,7 @@ def python(code, *arguments, path=PACKAGE / "src", **env):
     # Not `-X dev`, with which asyncio warns of slow callbacks on a busy machine.
     command = [sys.executable, "-Wdefault", "-W", "ignore:This process:DeprecationWarning", "-c", code, *arguments]
     env = {**os.environ, "PYTHONPATH": str(path), **env}
-    done = subprocess.run(command, env=env, cwd="/", capture_output=True, text=True, timeout=PATIENCE)
+    done = subprocess.run(command, env=env, cwd="/", capture_output=True, text=True, timeout=TIMEOUT)
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout
 
@@ -61,8 +61,8 @@ class Cluster(cluster.Cluster):
         self.processes.close()
 
     def cli(self, *arguments, check=True):
-        patience = [f"--dial-timeout={PATIENCE}s", f"--command-timeout={PATIENCE}s"]
-        command = [BIN, "--endpoints", self.endpoints, *patience, *self.client_flags, *arguments]
+        timeout_flags = [f"--dial-timeout={TIMEOUT}s", f"--command-timeout={TIMEOUT}s"]
+        command = [BIN, "--endpoints", self.endpoints, *timeout_flags, *self.client_flags, *arguments]
         done = subprocess.run(command, capture_output=True, text=True)
         assert not check or done.returncode == 0, done.stderr
         return done
@@ -80,7 +80,7 @@ class Cluster(cluster.Cluster):
         self.stop()
         self._running = {member: self._launch(member) for member in self.members}
 
-    def client(self, timeout=PATIENCE, **options):
+    def client(self, timeout=TIMEOUT, **options):
         return tenure.Client(self.addresses, timeout=timeout, **options)
 
 
@@ -112,7 +112,7 @@ def hasty_streams(monkeypatch):
 
 @pytest.fixture
 def client(server, caplog, monkeypatch):
-    monkeypatch.setattr("tenure._locks.taking.COURTESY", PATIENCE)
+    monkeypatch.setattr("tenure._locks.acquisition.CLEANUP_TIMEOUT", TIMEOUT)
     with server.client() as client:
         client.delete("", prefix=True)
         yield client

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from conftest import PATIENCE, Cluster, until
+from conftest import TIMEOUT, Cluster, until
 
 import tenure
 from tenure import Cause, Client, Lock, LockLost
@@ -201,7 +201,7 @@ def test_a_full_store_accepts_writes_again_after_the_advice_of_its_error(tmp_pat
 
 def run(server: Cluster, scenario: Callable[[tenure.aio.Client], Awaitable[None]]) -> None:
     async def main() -> None:
-        async with tenure.aio.Client(server.addresses, timeout=PATIENCE) as aio:
+        async with tenure.aio.Client(server.addresses, timeout=TIMEOUT) as aio:
             await scenario(aio)
 
     asyncio.run(main())
@@ -290,7 +290,7 @@ def test_a_nested_block_keeps_its_alarm_when_the_outer_one_ends(client: Client, 
                 if not holds(client, lock):
                     pytest.fail("the generator ended the nested block")
                 client.delete(lock.key)
-                await asyncio.sleep(PATIENCE)
+                await asyncio.sleep(TIMEOUT)
                 pytest.fail("the block was not cancelled")
 
     run(server, scenario)

@@ -5,7 +5,7 @@ import json
 import random
 
 import pytest
-from conftest import PATIENCE, Cluster, until
+from conftest import TIMEOUT, Cluster, until
 
 import tenure
 from tenure import Put, config
@@ -165,7 +165,7 @@ def test_a_reader_notices_that_the_data_was_replaced(tmp_path):
 def test_asyncio(client, server):
     async def main():
         async with (
-            tenure.aio.Client(server.addresses, timeout=PATIENCE) as client,
+            tenure.aio.Client(server.addresses, timeout=TIMEOUT) as client,
             config.follow(client, "shop") as shop,
         ):
             async for latest in shop:

@@ -79,7 +79,7 @@ def test_a_proxy_is_only_the_second_way(server, monkeypatch, variable):
 
     original = _socket.getaddrinfo
     monkeypatch.setattr("_socket.getaddrinfo", resolve)
-    monkeypatch.setattr("tenure._net.endpoint.HEAD_START", 60)
+    monkeypatch.setattr("tenure._net.endpoint.HEDGE_DELAY", 60)
     for name in "http_proxy", "https_proxy", "grpc_proxy", "no_proxy", "no_grpc_proxy":
         monkeypatch.delenv(name, raising=False)
     with serving(Proxy) as proxy:

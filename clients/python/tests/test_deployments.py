@@ -10,7 +10,7 @@ import sysconfig
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import PACKAGE, PATIENCE, python, until
+from conftest import PACKAGE, TIMEOUT, python, until
 from ports import free_port
 from processes import Processes
 
@@ -46,7 +46,7 @@ def stop(client, process):
 
 def check_web_server(client, process, port):
     def get(path):
-        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)
         try:
             connection.request("GET", path)
             assert connection.getresponse().status == 200
@@ -56,7 +56,7 @@ def check_web_server(client, process, port):
     process.wait_for("its port", lambda: socket.create_connection(("127.0.0.1", port)).close() or True)
     with ThreadPoolExecutor(5) as pool:
         # A request that waits for a lock does not hold up the others.
-        with client.lock("busy", ttl=PATIENCE):
+        with client.lock("busy", ttl=TIMEOUT):
             waiting = pool.submit(get, "/wait")
             until(lambda: len(client.get_prefix("busy/")) == 2)
             list(pool.map(get, ["/order"] * 12))
@@ -98,7 +98,7 @@ def test_uwsgi(client, start, flags):
 )
 def test_celery(client, start, pool, limit, error):
     flags = [f"--pool={pool}", "--concurrency=2", "--without-gossip", "--without-mingle", "--without-heartbeat"]
-    with client.lock("busy", ttl=PATIENCE):
+    with client.lock("busy", ttl=TIMEOUT):
         process = start(sys.executable, "-m", "celery", "--app=tasks", "worker", *flags, LIMIT=limit)
         process.wait_for("the time limits", lambda: len(client.get_prefix("overruns/")) == 2)
         assert [overrun.value for overrun in client.get_prefix("overruns/")] == [error, error]

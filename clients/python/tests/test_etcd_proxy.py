@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from conftest import PATIENCE, Cluster, until
+from conftest import TIMEOUT, Cluster, until
 from ports import free_address
 
 import tenure.aio
@@ -23,7 +23,7 @@ def proxy(tmp_path):
 
 def test_each_watch_gets_its_own_events(proxy):
     async def main():
-        async with asyncio.timeout(PATIENCE), tenure.aio.Client(proxy, timeout=PATIENCE) as client:
+        async with asyncio.timeout(TIMEOUT), tenure.aio.Client(proxy, timeout=TIMEOUT) as client:
             await client.get("ready")
             keys = [b"k%d" % n for n in range(30)]
             watches = await asyncio.gather(*(client.watch(key) for key in keys))
@@ -39,7 +39,7 @@ def test_each_watch_gets_its_own_events(proxy):
 
 
 def test_pings_disturb_no_watch(proxy, wiretap, hasty_streams):
-    with tenure.Client(proxy, timeout=PATIENCE) as client:
+    with tenure.Client(proxy, timeout=TIMEOUT) as client:
         client.get("ready")
         watches = {b"a": client.watch("a")}
         wiretap.silence("Watch/Watch")
@@ -52,6 +52,6 @@ def test_pings_disturb_no_watch(proxy, wiretap, hasty_streams):
 
 
 def test_writes_have_no_id(proxy, wiretap):
-    with tenure.Client(proxy, timeout=PATIENCE) as client:
+    with tenure.Client(proxy, timeout=TIMEOUT) as client:
         client._runner.block(client._core.write(tenure._kv.txn([], [tenure.Put("k", "v")])))
         assert client.get("k").version == 1 and not wiretap.writes()

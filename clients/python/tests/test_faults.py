@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
-from conftest import BIN, PATIENCE, Cluster, until
+from conftest import BIN, TIMEOUT, Cluster, until
 from ports import free_address
 from test_locks import run
 
@@ -16,7 +16,7 @@ import tenure
 from tenure import Cause, State
 from tenure._locks.claim import Claim
 from tenure._net.member import Member
-from tenure._runtime.gate import Gate
+from tenure._runtime.limiter import Limiter
 
 
 def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
@@ -142,7 +142,7 @@ def test_many_lost_requests_to_enter_need_few_watches(client, monkeypatch):
                 assert asyncio.run_coroutine_threadsafe(call(*arguments), client._runner.loop).result().succeeded
             until(lambda: not any(map(client.leader, names)))
     session.close()
-    until(lambda: not client._core.locks._doors._polled and not client._core.locks._doors.watch_count)
+    until(lambda: not client._core.locks._local_queues._polled and not client._core.locks._local_queues.watch_count)
 
 
 def delay_first_grant(monkeypatch):
@@ -175,7 +175,7 @@ def test_an_expiring_key_without_an_answer_is_written_once(client, monkeypatch, 
 def test_cancelled_grants_that_wait_for_their_turn_are_never_sent(client, server):
     async def scenario(aio):
         core = aio._core
-        core.cluster.for_leases = Gate(0)
+        core.cluster.for_leases = Limiter(0)
         granting = asyncio.create_task(aio.session())
         await asyncio.to_thread(until, lambda: core.leases.revoker.unsettled)
         granting.cancel()
@@ -196,7 +196,7 @@ def test_cancelled_grants_need_no_later_checks_if_the_cluster_answers(client):
     core, session = client._core, client.session(600)
     core.runner.block(scenario())
     until(lambda: not core.leases._granting)
-    assert not core.leases._strays._children
+    assert not core.leases._orphans._children
 
 
 def test_a_grant_during_the_close_of_its_client_fails_and_leaves_nothing(client, server, monkeypatch):
@@ -214,7 +214,7 @@ def test_a_grant_during_the_close_of_its_client_fails_and_leaves_nothing(client,
     monkeypatch.setattr(Member, "call", overtake)
     with ThreadPoolExecutor() as pool, server.client() as other:
         granting = pool.submit(other.grant, tenure.LeaseSpec(600, resource="a"))
-        assert is_sent.wait(PATIENCE)
+        assert is_sent.wait(TIMEOUT)
     assert isinstance(granting.exception(), tenure.Closed) and client.leader("a") is None
 
 
@@ -241,7 +241,7 @@ def test_a_cache_notices_a_server_that_has_started_again_with_other_data(tmp_pat
         client.put("c/k", "old")
         cache, may_go_on = client.cache("c/"), threading.Event()
         until(lambda: cache._mirror._watch.start_count)
-        client._runner.post(may_go_on.wait, PATIENCE)
+        client._runner.post(may_go_on.wait, TIMEOUT)
         cluster.stop()
         shutil.rmtree(cluster.data_dir(cluster.members[0]))
         cluster.start()

@@ -5,7 +5,7 @@ import itertools
 import sys
 
 import pytest
-from conftest import PATIENCE, until
+from conftest import TIMEOUT, until
 
 import tenure
 
@@ -95,7 +95,7 @@ def test_a_lock_that_the_program_takes_without_a_block_needs_no_reference(client
 @pytest.mark.parametrize("is_shared", [False, True])
 def test_cancelled_lock_calls_leave_no_task_watch_or_lease(client, server, is_shared):
     async def main():
-        async with tenure.aio.Client(server.addresses, timeout=PATIENCE) as aio:
+        async with tenure.aio.Client(server.addresses, timeout=TIMEOUT) as aio:
             session, core = await aio.session(600), aio._core
             for batch in range(20):
                 names = (f"a{number % 3}" for number in range(20))

@@ -161,7 +161,7 @@ def test_leases_are_listed_and_watched(client):
 
 @pytest.mark.parametrize("watches_max", [0, 1000])
 def test_a_child_without_a_ttl_learns_of_its_loss_and_is_removed(client, server, monkeypatch, watches_max):
-    monkeypatch.setattr("tenure._leases.sentry.WATCHES_MAX", watches_max)
+    monkeypatch.setattr("tenure._leases.monitor.WATCHES_MAX", watches_max)
     parent = client.session(600)
     broken, revoked, kept = client.grant_many(
         [LeaseSpec(None, parent=parent, resource="r", keys={"k": ""}), *[LeaseSpec(None, parent=parent)] * 2]

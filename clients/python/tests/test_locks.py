@@ -8,7 +8,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import PATIENCE, until
+from conftest import TIMEOUT, until
 
 import tenure
 from tenure import Cause, Loss
@@ -154,7 +154,7 @@ def test_an_election(client):
 
 def run(server, scenario):
     async def main():
-        async with tenure.aio.Client(server.addresses, timeout=PATIENCE) as aio:
+        async with tenure.aio.Client(server.addresses, timeout=TIMEOUT) as aio:
             await scenario(aio)
 
     asyncio.run(main())

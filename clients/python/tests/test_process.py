@@ -5,7 +5,7 @@ from conftest import python
 
 OPEN = """
 import os, sys, tenure
-tenure._locks.taking.COURTESY = 60
+tenure._locks.acquisition.CLEANUP_TIMEOUT = 60
 client = tenure.Client(sys.argv[1], timeout=60)
 session = client.session(600)
 """

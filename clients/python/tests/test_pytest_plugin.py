@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from conftest import BIN, PACKAGE, PATIENCE, until
+from conftest import BIN, PACKAGE, TIMEOUT, until
 
 from tenure import pytest_plugin
 
@@ -44,7 +44,7 @@ def run(folder, code, *flags, **env):
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
         **env,
     }
-    return subprocess.run(command, env=env, cwd=folder, capture_output=True, text=True, timeout=PATIENCE)
+    return subprocess.run(command, env=env, cwd=folder, capture_output=True, text=True, timeout=TIMEOUT)
 
 
 def servers(folder):

@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from conftest import BIN, PATIENCE, Cluster, until
+from conftest import BIN, TIMEOUT, Cluster, until
 
 import tenure
 from tenure import config, services
@@ -22,7 +22,7 @@ def test_a_limited_user_with_tls(tmp_path):
         cluster.cli("auth", "enable")
         with cluster.client(tls=tenure.Tls(ca), user="shop", password="secret") as client:
             web = services.follow(client, "web")
-            with services.register(client, "web", "10.0.0.7", ttl=PATIENCE, reserved=True):
+            with services.register(client, "web", "10.0.0.7", ttl=TIMEOUT, reserved=True):
                 until(web.healthy)
             until(lambda: not web.latest())
             assert web.problem is None
@@ -43,7 +43,7 @@ def test_a_limited_user_with_tls(tmp_path):
 def test_a_full_store_allows_logouts_and_lists_no_failing_instance_as_healthy(tmp_path):
     with Cluster(tmp_path, flags=["--quota-backend-bytes=1000000"]) as cluster, cluster.client() as client:
         client.put("/config/shop", '{"a": 1}')
-        web, registration = services.follow(client, "web"), services.register(client, "web", "db", ttl=PATIENCE)
+        web, registration = services.follow(client, "web"), services.register(client, "web", "db", ttl=TIMEOUT)
         token, session = WebSessions(client).create("alice")
         until(web.healthy)
         with pytest.raises(tenure.StoreFull):
@@ -60,7 +60,7 @@ def test_followers_leave_a_hung_member(tmp_path):
     with Cluster(tmp_path, 3) as cluster, cluster.client() as client:
         client.put("/config/shop", '{"a": 1}')
         web, shop = services.follow(client, "web"), config.follow(client, "shop")
-        registration = services.register(client, "web", "db", ttl=PATIENCE)
+        registration = services.register(client, "web", "db", ttl=TIMEOUT)
         until(web.healthy)
         cluster.pause(client._core.cluster.members.index(client._core.cluster.current))
         registration.set_stopping()

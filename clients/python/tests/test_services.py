@@ -5,7 +5,7 @@ import json
 import subprocess
 
 import pytest
-from conftest import BIN, PATIENCE, Cluster, python, until
+from conftest import BIN, TIMEOUT, Cluster, python, until
 
 import tenure
 from tenure import services
@@ -27,8 +27,8 @@ def states(follower):
 
 
 def register(client, address="10.0.0.7", **options):
-    registration = services.register(client, "web", address, 8080, id="a", ttl=PATIENCE, **options)
-    assert registration.wait_registered(PATIENCE)
+    registration = services.register(client, "web", address, 8080, id="a", ttl=TIMEOUT, **options)
+    assert registration.wait_registered(TIMEOUT)
     return registration
 
 
@@ -105,7 +105,7 @@ def test_values_of_other_programs_mean_the_same_as_in_rust(client, server):
 
 
 def test_reports_and_stopping_set_the_health(client):
-    with services.follow(client, "web") as web, register(client, report_within=PATIENCE) as registration:
+    with services.follow(client, "web") as web, register(client, report_within=TIMEOUT) as registration:
         until(lambda: states(web) == [(State.CRITICAL, "")])
         for level, output, expected in [
             (Level.PASSING, " warm\n", (State.HEALTHY, "warm")),
@@ -194,13 +194,13 @@ with tenure.services.register(client, "web", "parent", id="a", ttl=60) as regist
 def test_asyncio(client, server):
     async def main():
         async with (
-            tenure.aio.Client(server.addresses, timeout=PATIENCE) as client,
+            tenure.aio.Client(server.addresses, timeout=TIMEOUT) as client,
             services.follow(client, "web") as web,
         ):
             changes = aiter(web)
             assert await anext(changes) == []
-            async with services.register(client, "web", "10.0.0.7", 80, ttl=PATIENCE) as registration:
-                assert await registration.wait_registered(PATIENCE) and registration.id.endswith("-80")
+            async with services.register(client, "web", "10.0.0.7", 80, ttl=TIMEOUT) as registration:
+                assert await registration.wait_registered(TIMEOUT) and registration.id.endswith("-80")
                 assert await anext(changes) == await web.healthy() == await services.instances(client)
             assert await anext(changes) == []
 

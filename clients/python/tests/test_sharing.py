@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import PATIENCE, Cluster, until
+from conftest import TIMEOUT, Cluster, until
 from ports import free_address
 from test_locks import queue_has, run
 
@@ -178,7 +178,7 @@ def test_a_leader_is_cancelled_while_its_lease_is_at_risk_and_leads_again_after_
 def test_a_lock_call_outlasts_an_outage_and_its_first_session(tmp_path):
     with Cluster(tmp_path) as cluster, cluster.client() as other, cluster.client(1) as client:
         holder, results = other.lock("a", ttl=600), []
-        waiter = threading.Thread(target=lambda: results.append(client.lock("a", ttl=2, timeout=PATIENCE)))
+        waiter = threading.Thread(target=lambda: results.append(client.lock("a", ttl=2, timeout=TIMEOUT)))
         waiter.start()
         queue_has(other, 2)
         leases = client._core.leases

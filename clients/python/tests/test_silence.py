@@ -7,7 +7,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import PATIENCE, Cluster, until
+from conftest import TIMEOUT, Cluster, until
 from wiretap import Tapped
 
 import tenure
@@ -46,7 +46,7 @@ def test_watches_observers_and_holders_leave_a_silent_stream(client, wiretap, ha
         revisions = [client.put("k", "v") for _ in range(2)]
         client.delete(lock.key)
         assert [next(watch).kv.mod_revision for _ in revisions] == revisions
-        assert lock.wait_lost(PATIENCE) and leader.result() is None
+        assert lock.wait_lost(TIMEOUT) and leader.result() is None
 
 
 def test_new_watches_leave_a_silent_stream(client, wiretap):
@@ -57,7 +57,7 @@ def test_new_watches_leave_a_silent_stream(client, wiretap):
 
 def test_a_stream_that_only_answers_pings_stays_open(client, wiretap, hasty_streams, monkeypatch):
     for module in "_watch", "_net.watch_stream":
-        monkeypatch.setattr(f"tenure.{module}.PATIENCE", PATIENCE)
+        monkeypatch.setattr(f"tenure.{module}.RESPONSE_TIMEOUT", TIMEOUT)
     with client.watch("k", start_revision=client.put("other", "v") + 1) as watch:
         until(lambda: wiretap.ping_count() > 2)
         assert client.put("k", "v") == next(watch).kv.mod_revision
@@ -74,7 +74,7 @@ def test_a_waiter_does_not_depend_on_its_watch(client, monkeypatch):
     monkeypatch.setattr("tenure._watch.Watches.changed", never)
     monkeypatch.setattr("tenure._locks.claim.REREAD_INTERVAL", 0.1)
     with ThreadPoolExecutor() as pool, client.lock("a", ttl=600) as holder:
-        waiter = pool.submit(client.lock, "a", ttl=600, timeout=PATIENCE)
+        waiter = pool.submit(client.lock, "a", ttl=600, timeout=TIMEOUT)
         until(lambda: 2 in watched)
     assert waiter.result().token > holder.token
 
@@ -89,7 +89,7 @@ def test_a_silent_watch_of_leases_reports_a_gap(client, wiretap, hasty_streams):
 
 
 def test_heartbeats_are_neither_changes_nor_backlog(client, wiretap, monkeypatch):
-    monkeypatch.setattr("tenure._leases.table.PATIENCE", PATIENCE)
+    monkeypatch.setattr("tenure._leases.table.RESPONSE_TIMEOUT", TIMEOUT)
     session = client.session(600)
     with client.watch_leases(ids=[session.id]) as watch:
         (call,) = (one.call for one in wiretap.calls("Leases/Watch") if one.call.is_open)
@@ -103,7 +103,7 @@ def test_heartbeats_are_neither_changes_nor_backlog(client, wiretap, monkeypatch
 
 
 def test_a_quiet_watch_of_leases_stays_open_without_heartbeats(client, wiretap, hasty_streams, monkeypatch):
-    monkeypatch.setattr("tenure._leases.table.PATIENCE", 0.1)
+    monkeypatch.setattr("tenure._leases.table.RESPONSE_TIMEOUT", 0.1)
     wiretap.on_call = lambda tapped: tapped.metadata.clear()
     session = client.session(600)
     with client.watch_leases(ids=[session.id]) as watch:
@@ -177,10 +177,10 @@ def test_a_read_of_replaced_data_confirms_no_copy(tmp_path, wiretap, monkeypatch
                 tapped.call.connection._settings_sent_at.clear()
                 tapped.call.connection.echoed_at = math.inf
             is_frozen.set()
-            is_replaced.wait(PATIENCE)
+            is_replaced.wait(TIMEOUT)
 
         client._runner.post(freeze)
-        assert is_frozen.wait(PATIENCE)
+        assert is_frozen.wait(TIMEOUT)
         cluster.stop()
         shutil.rmtree(cluster.data_dir(cluster.members[0]))
         cluster.start()
@@ -230,7 +230,7 @@ def test_a_large_response_that_arrives_slowly_is_fetched_once(client, wiretap, m
     # Before the first bytes, a copy is allowed.
     while_receiving = []
     wiretap.on_call = lambda _: while_receiving.extend(one for one in wiretap.calls() if one.call.incoming)
-    monkeypatch.setattr("tenure._net.http2._FRAME_GAP_MAX", PATIENCE)
+    monkeypatch.setattr("tenure._net.http2._FRAME_GAP_MAX", TIMEOUT)
     connection = client._core.cluster.current.calls._usable()
     connection.data_received = lambda data: throttle(connection, data)
     assert len(client.get("k").value) == 400_000 and not while_receiving

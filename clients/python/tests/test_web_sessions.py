@@ -5,7 +5,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import PATIENCE, until
+from conftest import TIMEOUT, until
 
 import tenure
 from tenure._core import Core
@@ -148,7 +148,7 @@ def test_a_damaged_session_is_reported_and_can_be_ended(client, sessions):
 
 def test_asyncio(client, server):
     async def main():
-        async with tenure.aio.Client(server.addresses, timeout=PATIENCE) as client:
+        async with tenure.aio.Client(server.addresses, timeout=TIMEOUT) as client:
             sessions = AsyncWebSessions(client)
             _, session = await sessions.create("alice")
             await sessions.touch(session)

@@ -1,7 +1,7 @@
 """The writes of recipes are repeated, and applied once."""
 
 import pytest
-from conftest import PATIENCE, Cluster, until
+from conftest import TIMEOUT, Cluster, until
 from google.protobuf.empty_pb2 import Empty
 from test_locks import run
 from wiretap import WRITE_ID, Tapped
@@ -116,7 +116,7 @@ def test_a_slow_refusal_of_all_attempts_is_definite(client, wiretap, monkeypatch
             DENIED(tapped)
             client._runner.loop.call_later(0.1, first.call.end, Status(Code.PERMISSION_DENIED, "permission denied"))
 
-    monkeypatch.setattr("tenure._net.writes.SETTLING_MAX", PATIENCE)
+    monkeypatch.setattr("tenure._net.writes.SETTLING_MAX", TIMEOUT)
     wiretap.on_call = deny_slowly
     with pytest.raises(tenure.PermissionDenied):
         client.put("k", "v", ttl=600)
@@ -152,11 +152,11 @@ def test_an_endpoint_without_support_gets_no_repeat(client, server, wiretap, mon
             tapped.refuse(Code.UNAVAILABLE, "HTTP status 504")
 
     (direct,) = server.addresses
-    monkeypatch.setattr("tenure._net.cluster.HEAD_START", PATIENCE)
-    monkeypatch.setattr("tenure._net.writes.COUNT_AGE_MAX", PATIENCE)
-    with tenure.Client([direct, direct.replace("127.0.0.1", "localhost")], timeout=PATIENCE) as other:
+    monkeypatch.setattr("tenure._net.cluster.HEDGE_DELAY", TIMEOUT)
+    monkeypatch.setattr("tenure._net.writes.COUNT_AGE_MAX", TIMEOUT)
+    with tenure.Client([direct, direct.replace("127.0.0.1", "localhost")], timeout=TIMEOUT) as other:
         cluster, wiretap.on_call = other._core.cluster, fail
-        other._runner.block(cluster._receipt_count(now() + PATIENCE))
+        other._runner.block(cluster._receipt_count(now() + TIMEOUT))
         cluster.timeout = 1
         with pytest.raises(tenure.OutcomeUnknown):
             other.put("k", "v", ttl=600)

@@ -75,7 +75,7 @@ func as(t *testing.T, server *harness.Server, user string) *clientv3.Client {
 func logIn(server *harness.Server, user, password string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
 		Endpoints:   []string{server.Endpoint},
-		DialTimeout: harness.Patience,
+		DialTimeout: harness.WaitTimeout,
 		Username:    user,
 		Password:    password,
 		Logger:      zap.NewNop(),
@@ -220,7 +220,7 @@ func TestAuthTokenExpires(t *testing.T) {
 			refused(t, "an expired token", err, codes.Unauthenticated, invalid)
 			break
 		}
-		if pause > harness.Patience {
+		if pause > harness.WaitTimeout {
 			t.Fatal("the token does not expire")
 		}
 	}
@@ -556,7 +556,7 @@ func TestAuthCertificate(t *testing.T) {
 		serial++
 		client := must(clientv3.New(clientv3.Config{
 			Endpoints:   []string{"https://" + address},
-			DialTimeout: harness.Patience,
+			DialTimeout: harness.WaitTimeout,
 			TLS:         &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{ca.pair(name, serial)}},
 			Username:    user,
 			Password:    user,

@@ -1,3 +1,5 @@
+// Tests of the recipes in etcd's package concurrency, such as mutexes.
+
 package client
 
 import (

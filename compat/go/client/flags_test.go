@@ -1,3 +1,5 @@
+// Tests of the server's flags, such as the storage quota.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Runs the examples of the documentation for the JSON gateway.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Tests of the server's plain HTTP endpoints, such as /metrics.
+
 package client
 
 import (

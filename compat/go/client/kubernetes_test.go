@@ -1,3 +1,5 @@
+// Tests with the requests of Kubernetes' API server.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Tests of etcd's KV service, which reads and writes keys.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Tests of etcd's Lease service.
+
 package client
 
 import (

@@ -106,8 +106,8 @@ func receive[T any](t *testing.T, what string, channel <-chan T) T {
 			t.Fatalf("%s: the channel is closed", what)
 		}
 		return message
-	case <-time.After(harness.Patience):
-		t.Fatalf("%s: nothing within %v", what, harness.Patience)
+	case <-time.After(harness.WaitTimeout):
+		t.Fatalf("%s: nothing within %v", what, harness.WaitTimeout)
 	}
 	panic("unreachable")
 }
@@ -115,7 +115,7 @@ func receive[T any](t *testing.T, what string, channel <-chan T) T {
 // closed waits until a channel is closed, and ignores its remaining messages.
 func closed[T any](t *testing.T, what string, channel <-chan T) {
 	t.Helper()
-	deadline := time.After(harness.Patience)
+	deadline := time.After(harness.WaitTimeout)
 	for {
 		select {
 		case _, ok := <-channel:
@@ -123,7 +123,7 @@ func closed[T any](t *testing.T, what string, channel <-chan T) {
 				return
 			}
 		case <-deadline:
-			t.Fatalf("%s: not closed within %v", what, harness.Patience)
+			t.Fatalf("%s: not closed within %v", what, harness.WaitTimeout)
 		}
 	}
 }

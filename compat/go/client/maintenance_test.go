@@ -1,3 +1,5 @@
+// Tests of etcd's Maintenance service.
+
 package client
 
 import (

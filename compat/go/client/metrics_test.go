@@ -1,3 +1,5 @@
+// Tests of the server's Prometheus metrics.
+
 package client
 
 import (

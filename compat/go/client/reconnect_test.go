@@ -1,3 +1,5 @@
+// Tests of clients whose connections break.
+
 package client
 
 import (

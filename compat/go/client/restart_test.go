@@ -1,3 +1,5 @@
+// Tests of the data that a server keeps across a restart.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Tests of etcd's gRPC services for locks and elections.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Tests of Tenure's own API, tenure.v1. They are skipped on etcd.
+
 package client
 
 import (

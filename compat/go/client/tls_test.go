@@ -1,3 +1,5 @@
+// Tests of connections with TLS.
+
 package client
 
 import (
@@ -146,7 +148,7 @@ func TestTLS(t *testing.T) {
 		_, err = client.Get(ctx, "k")
 		return err
 	}
-	if err := get(harness.Patience, roots, good); err != nil {
+	if err := get(harness.WaitTimeout, roots, good); err != nil {
 		t.Errorf("a client with a certificate: %v", err)
 	}
 	// The client tries again until its time is over.

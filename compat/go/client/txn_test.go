@@ -1,3 +1,5 @@
+// Tests of transactions.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Tests of etcd's Watch service.
+
 package client
 
 import (

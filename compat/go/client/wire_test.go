@@ -1,3 +1,5 @@
+// Tests of clients with other gRPC connection options than the defaults.
+
 package client
 
 import (

@@ -1,3 +1,5 @@
+// Runs the scripts with etcdctl, and compares its output with the expected one.
+
 package etcdctl
 
 import (
@@ -163,7 +165,7 @@ func (r *runner) run(s *step) *problem {
 	switch s.verb {
 	case "$", "$sort", "$set", "$until":
 		var lines []string
-		for deadline := time.Now().Add(harness.Patience); ; time.Sleep(100 * time.Millisecond) {
+		for deadline := time.Now().Add(harness.WaitTimeout); ; time.Sleep(100 * time.Millisecond) {
 			p, err := r.start(s)
 			if err != nil {
 				return fail("%v", err)
@@ -171,10 +173,10 @@ func (r *runner) run(s *step) *problem {
 			p.stdin.Close()
 			select {
 			case <-p.exited:
-			case <-time.After(harness.Patience):
+			case <-time.After(harness.WaitTimeout):
 				p.command.Process.Kill()
 				<-p.exited
-				return fail("did not end within %v; it printed:\n%s", harness.Patience, strings.Join(p.all(), "\n"))
+				return fail("did not end within %v; it printed:\n%s", harness.WaitTimeout, strings.Join(p.all(), "\n"))
 			}
 			lines = p.all()
 			if s.verb == "$sort" {
@@ -219,8 +221,8 @@ func (r *runner) run(s *step) *problem {
 		}
 		select {
 		case <-p.exited:
-		case <-time.After(harness.Patience):
-			return fail("did not end within %v", harness.Patience)
+		case <-time.After(harness.WaitTimeout):
+			return fail("did not end within %v", harness.WaitTimeout)
 		}
 		delete(r.background, s.name)
 		if lines := p.all()[p.read:]; !matchAll(patterns, lines, r.kept) {
@@ -287,7 +289,7 @@ func (r *runner) await(p *process, patterns []string) *problem {
 			return mismatch(patterns, lines)
 		}
 	}
-	deadline := time.Now().Add(harness.Patience)
+	deadline := time.Now().Add(harness.WaitTimeout)
 	for {
 		lines := p.stdout.lines(false)
 		if len(lines) >= p.read+len(patterns) {
@@ -299,7 +301,7 @@ func (r *runner) await(p *process, patterns []string) *problem {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return mismatch(patterns, append(lines[p.read:], "(and nothing more within "+harness.Patience.String()+")"))
+			return mismatch(patterns, append(lines[p.read:], "(and nothing more within "+harness.WaitTimeout.String()+")"))
 		}
 		select {
 		case <-p.exited:

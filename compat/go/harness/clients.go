@@ -1,3 +1,5 @@
+// Creates the clients with which tests reach a server.
+
 package harness
 
 import (
@@ -16,7 +18,7 @@ func Client(t testing.TB, endpoint string) *clientv3.Client {
 	t.Helper()
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:   []string{endpoint},
-		DialTimeout: Patience,
+		DialTimeout: WaitTimeout,
 		Logger:      zap.NewNop(),
 	})
 	if err != nil {
@@ -42,10 +44,10 @@ func Conn(t testing.TB, endpoint string) *grpc.ClientConn {
 // Eventually repeats a check until it succeeds.
 func Eventually(t testing.TB, what string, check func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(WaitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		if check() {
 			return
 		}
 	}
-	t.Fatalf("did not happen within %v: %s", Patience, what)
+	t.Fatalf("did not happen within %v: %s", WaitTimeout, what)
 }

@@ -1,3 +1,5 @@
+// Starts a cluster of several members for one test.
+
 package harness
 
 import (
@@ -90,7 +92,7 @@ func (c *Cluster) Endpoints() (all []string) {
 // Client returns an official client with the endpoints of all members.
 func (c *Cluster) Client() *clientv3.Client {
 	c.t.Helper()
-	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), DialTimeout: Patience, Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), DialTimeout: WaitTimeout, Logger: zap.NewNop()})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+// Reads differences.toml, which lists where Tenure differs from etcd on purpose.
+
 package harness
 
 import (

@@ -1,3 +1,5 @@
+// Sends requests to the JSON gateway, and matches the responses against patterns.
+
 package harness
 
 import (
@@ -28,7 +30,7 @@ type Gateway struct {
 }
 
 func NewGateway(t *testing.T, endpoint string) *Gateway {
-	return &Gateway{t, endpoint, http.Header{}, &http.Client{Timeout: Patience}, map[string]string{}}
+	return &Gateway{t, endpoint, http.Header{}, &http.Client{Timeout: WaitTimeout}, map[string]string{}}
 }
 
 // With returns a client that also sends this header.
@@ -97,7 +99,7 @@ func (g *Gateway) Stream(path, body string) *Stream {
 	conn, err := net.Dial("tcp", request.Host)
 	g.check(err)
 	g.T.Cleanup(func() { conn.Close() })
-	g.check(conn.SetDeadline(time.Now().Add(2 * Patience)))
+	g.check(conn.SetDeadline(time.Now().Add(2 * WaitTimeout)))
 	g.check(request.Write(conn))
 	reader := bufio.NewReader(conn)
 	response, err := http.ReadResponse(reader, request)

@@ -1,3 +1,5 @@
+// Chooses free ports for the servers of tests.
+
 package harness
 
 import (

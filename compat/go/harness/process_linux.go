@@ -1,3 +1,5 @@
+// On Linux, keeps servers from outliving the tests.
+
 package harness
 
 import "syscall"

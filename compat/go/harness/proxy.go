@@ -1,3 +1,5 @@
+// A TCP proxy with which tests break connections.
+
 package harness
 
 import (

@@ -30,8 +30,8 @@ import (
 	"time"
 )
 
-// Patience is the timeout for everything that a test waits for. It only matters if the server is broken.
-const Patience = 30 * time.Second
+// WaitTimeout is the timeout for everything that a test waits for. It only matters if the server is broken.
+const WaitTimeout = 30 * time.Second
 
 // Kind returns the server under test: "etcd" or "tenure".
 func Kind() string { return os.Getenv("COMPAT_SERVER") }
@@ -187,7 +187,7 @@ func (s *Server) launch() error {
 // await waits until /health succeeds, which requires a leader.
 func (s *Server) await() error {
 	process, exited := s.process, s.exited
-	deadline := time.Now().Add(Patience)
+	deadline := time.Now().Add(WaitTimeout)
 	for time.Now().Before(deadline) {
 		select {
 		case <-exited:
@@ -204,7 +204,7 @@ func (s *Server) await() error {
 		time.Sleep(20 * time.Millisecond)
 	}
 	s.signal(syscall.SIGKILL)
-	return fmt.Errorf("%s did not become healthy within %v", s.args[0], Patience)
+	return fmt.Errorf("%s did not become healthy within %v", s.args[0], WaitTimeout)
 }
 
 func (s *Server) signal(sig syscall.Signal) {
@@ -214,7 +214,7 @@ func (s *Server) signal(sig syscall.Signal) {
 	s.process.Process.Signal(sig)
 	select {
 	case <-s.exited:
-	case <-time.After(Patience):
+	case <-time.After(WaitTimeout):
 		s.process.Process.Kill()
 		<-s.exited
 	}
@@ -327,7 +327,7 @@ func Prefix(t testing.TB) string { return t.Name() + "/" }
 
 // Context returns a context that ends with the test, or after twice the normal timeout.
 func Context(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*WaitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

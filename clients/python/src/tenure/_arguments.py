@@ -86,7 +86,7 @@ def function(value: object) -> None:
         raise InvalidArgument(f"expected a function, not {type(value).__name__}. Pass it without calling it.")
 
 
-def span(start: Text, prefix: bool) -> tuple[bytes, bytes]:
+def key_range(start: Text, prefix: bool) -> tuple[bytes, bytes]:
     """The key and the range end for one key or for a prefix."""
     if not prefix:
         return key(start), b""

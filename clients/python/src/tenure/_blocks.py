@@ -1,7 +1,8 @@
-"""The `with` blocks of one lock object, for threads and for asyncio. No block starts without the lock.
+"""Tracks the `with` blocks of one lock object, for threads and for asyncio. No block starts without the lock.
 
-The object shows one acquisition at a time. So the blocks of different threads or tasks also take turns after a loss.
-Otherwise, the loser could write with the token of its successor.
+The object exposes the token of one acquisition at a time. So a mutex keeps the blocks of different threads or tasks
+apart, even after the lock was lost. Otherwise, a block that has lost the lock could write with the token of the next
+block.
 """
 
 import asyncio
@@ -13,8 +14,8 @@ from dataclasses import dataclass, field
 
 from ._core import Core
 from ._interrupts import Guard, caller
+from ._locks.acquisition import Entry
 from ._locks.claim import timeout_at
-from ._locks.taking import Entry
 from ._runtime.clock import now
 
 
@@ -37,7 +38,7 @@ class Owner:
 
 
 @dataclass(frozen=True)
-class Place:
+class CallSite:
     """Where a block starts or ends. `__exit__` is not told its block, and a generator can end in any thread or task."""
 
     owner: Owner
@@ -46,14 +47,14 @@ class Place:
     generator: object
 
     @staticmethod
-    def current() -> "Place":
+    def current() -> "CallSite":
         frame = caller()
         calling = frame and (id(frame), frame.f_code)
         while frame and not frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
             frame = frame.f_back
-        return Place(Owner.current(), calling, frame and (id(frame), frame.f_code))
+        return CallSite(Owner.current(), calling, frame and (id(frame), frame.f_code))
 
-    def find_start(self, starts: Sequence["Place"]) -> int:
+    def find_start(self, starts: Sequence["CallSite"]) -> int:
         """The index of the block that ends here. `starts` has the oldest block first."""
 
         def rank(at: int) -> tuple[int, ...]:
@@ -75,9 +76,9 @@ class Place:
 @dataclass(eq=False)
 class Block:
     entry: Entry
-    start: Place
-    # Nested blocks share the turn, each until it has ended.
-    has_turn: bool = True
+    start: CallSite
+    # Nested blocks share the mutex, each until it has ended.
+    holds_mutex: bool = True
     guard: Guard = field(default_factory=Guard)
 
 
@@ -88,10 +89,11 @@ class Blocks:
         self._core = core
         self._latest = entry
         self._again, self._timeout = entry.again, entry.claim.request.timeout
-        # The first block takes its turn from this list. If it waited for the loop, a cancellation could leave the lock held.
+        # The first block gets the mutex by emptying this list. If it waited for the loop,
+        # a cancellation could leave the lock held.
         self._first = [entry]
-        self._turn = asyncio.Semaphore(0)
-        # The number of blocks that share the turn. In generators, an outer block can end before a nested one.
+        self._mutex = asyncio.Semaphore(0)
+        # The number of blocks that share the mutex. In generators, an outer block can end before a nested one.
         self._share_count = 1
         self._open: list[Block] = []
 
@@ -104,14 +106,14 @@ class Blocks:
         block = self._innermost
         return block.entry if block else self._latest
 
-    def adopt(self, start: Place) -> Block | None:
+    def adopt(self, start: CallSite) -> Block | None:
         """Gives the first block the acquisition that made the object, if that still holds."""
         try:
             entry = self._first.pop()
         except IndexError:
             return None
         if entry.loss():
-            self._core.runner.post(self._leave_turn)
+            self._core.runner.post(self._release_mutex)
             return None
         return Block(entry, start)
 
@@ -123,38 +125,38 @@ class Blocks:
                 "block the event loop. Use `async with` and a lock of `tenure.aio.Client`."
             )
 
-    async def enter(self, start: Place) -> Block:
+    async def enter(self, start: CallSite) -> Block:
         """In the loop, no signal handler can interrupt these steps."""
         block = self.adopt(start) or await self.acquire(start)
         self.push(block)
         return block
 
-    async def acquire(self, start: Place) -> Block:
+    async def acquire(self, start: CallSite) -> Block:
         outer = self._innermost
         if outer and outer.start.owner.includes(start.owner):
             self._share_count += 1
             try:
                 entry = await (self._again(self._timeout) if outer.entry.is_released else outer.entry.reenter())
             except BaseException:
-                self._leave_turn()
+                self._release_mutex()
                 raise
             return Block(entry, start)
         end = now() + self._timeout
         async with timeout_at(self._latest.claim.request, end):
-            await self._turn.acquire()
+            await self._mutex.acquire()
         self._share_count = 1
         try:
             # Reports a loss that happened before the first block.
             await self._core.locks.release(self._latest)
             return Block(await self._again(max(0, end - now())), start)
         except BaseException:
-            self._leave_turn()
+            self._release_mutex()
             raise
 
-    def _leave_turn(self) -> None:
+    def _release_mutex(self) -> None:
         self._share_count -= 1
         if not self._share_count:
-            self._turn.release()
+            self._mutex.release()
 
     def push(self, block: Block) -> None:
         if not self._open:
@@ -166,7 +168,7 @@ class Blocks:
         blocks = self._open.copy()
         if not blocks:
             return None
-        block = blocks[Place.current().find_start([block.start for block in blocks])]
+        block = blocks[CallSite.current().find_start([block.start for block in blocks])]
         self._forget(block)
         return block
 
@@ -181,6 +183,6 @@ class Blocks:
         try:
             await self._core.locks.release(block.entry)
         finally:
-            if block.has_turn:
-                block.has_turn = False
-                self._leave_turn()
+            if block.holds_mutex:
+                block.holds_mutex = False
+                self._release_mutex()

@@ -1,4 +1,6 @@
-"""Calls the program when something that it holds is at risk or lost. The program's code never runs in the loop."""
+"""Runs the application's `on_at_risk` and `on_lost` callbacks. They never run in the client's event loop, where they
+could delay renewals.
+"""
 
 import asyncio
 import contextlib

@@ -11,17 +11,17 @@ from . import _arguments as arguments
 from . import _kv as kv
 from ._arguments import Text
 from ._caches.mirror import Mirror
-from ._caches.strict import Right
-from ._leases.grants import Leases, Wish
+from ._caches.strict import StrictLease
+from ._leases.grants import GrantSpec, Leases
 from ._leases.lease import Lease
 from ._leases.spec import TTL_MIN, HasLease, LeaseSpec, adaptation, new_lease
 from ._leases.table import list_all
-from ._locks import taking
-from ._locks.taking import Locks
+from ._locks import acquisition
+from ._locks.acquisition import Locks
 from ._net.cluster import TXN, Cluster
 from ._net.endpoint import Endpoint
-from ._net.lines import Lines
 from ._net.member import Member
+from ._net.renewal_stream import RenewalStreams
 from ._net.supervisor import Supervisor
 from ._runtime.runner import Runner, closed
 from ._watch import Watches
@@ -72,11 +72,11 @@ class Core:
         self.leases = Leases(self.watches)
         self.locks = Locks(self.watches, self.leases)
         self.holder = f"{os.getpid()}@{socket.gethostname()}"
-        self._confirmations = Lines(self.cluster, "/tenure.v1.Caches/Confirm", wire.ConfirmResponse)
+        self._confirmations = RenewalStreams(self.cluster, "/tenure.v1.Caches/Confirm", wire.ConfirmResponse)
 
     def close(self) -> None:
         """Revokes all sessions, and ends the thread."""
-        self.runner.stop(lambda: self.leases.close(taking.COURTESY), self.cluster.close)
+        self.runner.stop(lambda: self.leases.close(acquisition.CLEANUP_TIMEOUT), self.cluster.close)
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
         response = await self._send(request)
@@ -111,14 +111,14 @@ class Core:
         new = new_lease(LeaseSpec(ttl, keys={arguments.key(key): value}), self.holder)
         return (await self.leases.grant_unheld(new))[1]
 
-    def wish(self, spec: LeaseSpec) -> Wish:
+    def grant_spec(self, spec: LeaseSpec) -> GrantSpec:
         new = new_lease(spec, self.holder)
-        return Wish(new, None if spec.parent is None else self.lease_of(spec.parent), adaptation(spec))
+        return GrantSpec(new, None if spec.parent is None else self.lease_of(spec.parent), adaptation(spec))
 
-    def wishes(self, spec: LeaseSpec) -> Callable[[], Wish]:
+    def grant_spec_factory(self, spec: LeaseSpec) -> Callable[[], GrantSpec]:
         """For work that may need several leases, one after another. It checks the arguments at once."""
-        self.wish(spec)
-        return functools.partial(self.wish, spec)
+        self.grant_spec(spec)
+        return functools.partial(self.grant_spec, spec)
 
     def lease_of(self, session: HasLease) -> Lease:
         runner = getattr(session, "_runner", None)
@@ -132,10 +132,10 @@ class Core:
         return list(map(self.lease_of, arguments.several("sessions", sessions)))
 
     async def grant(self, specs: Iterable[LeaseSpec]) -> list[Lease | TenureError]:
-        return await self.leases.grant(list(map(self.wish, specs)))
+        return await self.leases.grant(list(map(self.grant_spec, specs)))
 
     async def session(self, spec: LeaseSpec) -> Lease:
-        return await self.leases.hold(self.wish(spec))
+        return await self.leases.hold(self.grant_spec(spec))
 
     async def set_ttl(self, lease: Lease, ttl: float) -> None:
         ttl_ms = arguments.milliseconds("ttl", ttl, TTL_MIN)
@@ -169,7 +169,7 @@ class Core:
         request = wire.KeepAliveRequest(ids=[lease_id], ttl_ms=ttl_ms)
         async with self.cluster.for_keys:
             timeout = self.cluster.timeout
-            _, response = await self.leases.renewer.lines.ask(request, 0, timeout, timeout)
+            _, response = await self.leases.renewer.streams.ask(request, 0, timeout, timeout)
         if response.refused:
             raise PermissionDenied(f"the user may not renew the lease {lease_id:016x}")
         return all(lease.state != wire.STATE_UNSPECIFIED for lease in response.exceptions)
@@ -186,10 +186,10 @@ class Core:
         if not (encoded := arguments.data("a prefix", prefix)):
             raise InvalidArgument("a strict cache needs a prefix that is not empty")
 
-        def wish() -> Wish:
-            return Wish(wire.NewLease(holder=self.holder, holder_only=True, cache_prefix=encoded))
+        def grant_spec() -> GrantSpec:
+            return GrantSpec(wire.NewLease(holder=self.holder, holder_only=True, cache_prefix=encoded))
 
-        return Mirror(self.watches, prefix, max_age, Right(self.leases, self._confirmations, wish))
+        return Mirror(self.watches, prefix, max_age, StrictLease(self.leases, self._confirmations, grant_spec))
 
     async def allow_caches(self, prefix: Text) -> None:
         request = wire.AllowRequest(prefix=arguments.data("a prefix", prefix))

@@ -1,4 +1,6 @@
-"""The parts of the public objects that never wait. They are the same for threads and for asyncio."""
+"""Base classes of the public clients, sessions, locks, caches and watches. They have the methods that never wait,
+which are the same for threads and for asyncio.
+"""
 
 import functools
 import math
@@ -16,7 +18,7 @@ from ._core import Core, Cores
 from ._interrupts import Statement
 from ._leases.hold import Hold, State
 from ._leases.lease import Lease
-from ._locks.taking import Entry
+from ._locks.acquisition import Entry
 from ._net import endpoint
 from ._net.tls import Tls
 from ._runtime.clock import now
@@ -207,7 +209,7 @@ class SessionBase(Held):
     @property
     def secret(self) -> str | None:
         """What other clients need to renew a holder-only lease. All such leases of a client have the same secret."""
-        return self._lease.terms.secret or None
+        return self._lease.params.secret or None
 
     @property
     def token(self) -> int | None:

@@ -1,4 +1,4 @@
-"""Keys and transactions: what callers describe, and what they get back."""
+"""The public types for keys and transactions, and their conversion to and from etcd's messages."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -68,7 +68,7 @@ class Get(Operation):
     """Reads a key, or all keys with a prefix. A limit of 0 is none, and the revision 0 is the current one."""
 
     def __init__(self, key: Text, *, prefix: bool = False, limit: int = 0, revision: int = 0) -> None:
-        start, end = arguments.span(key, prefix)
+        start, end = arguments.key_range(key, prefix)
         limit, revision = arguments.number("limit", limit), arguments.number("revision", revision)
         read = etcd.RangeRequest(key=start, range_end=end, limit=limit, revision=revision)
         self._wire = etcd.RequestOp(request_range=read)
@@ -90,7 +90,7 @@ class Delete(Operation):
     """Deletes a key, or all keys with a prefix."""
 
     def __init__(self, key: Text, *, prefix: bool = False) -> None:
-        start, end = arguments.span(key, prefix)
+        start, end = arguments.key_range(key, prefix)
         self._wire = etcd.RequestOp(request_delete_range=etcd.DeleteRangeRequest(key=start, range_end=end))
 
 

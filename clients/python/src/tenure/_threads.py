@@ -10,7 +10,7 @@ from . import _arguments as arguments
 from . import _callbacks, _watch
 from . import _kv as kv
 from ._arguments import Text
-from ._blocks import Block, Place
+from ._blocks import Block, CallSite
 from ._caches.fill import Mark
 from ._caches.mirror import Mirror
 from ._core import Core
@@ -23,8 +23,8 @@ from ._leases.lease import Lease
 from ._leases.spec import TTL_MIN, LeaseSpec
 from ._leases.table import LeaseChanges, LeaseInfo
 from ._locks import queue
+from ._locks.acquisition import Entry
 from ._locks.queue import Request
-from ._locks.taking import Entry
 from ._runtime.runner import Undo, Work
 from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
@@ -126,13 +126,13 @@ class Lock(LockBase, _Waits):
 
     def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
         try:
-            self._runner.insist(end, what)
+            self._runner.clean_up(end, what)
         except Closed:
             if not entry.is_released:
                 entry.check()
 
     def __enter__(self) -> Self:
-        runner, blocks, statement, start = self._runner, self._blocks, Statement.entering(self), Place.current()
+        runner, blocks, statement, start = self._runner, self._blocks, Statement.entering(self), CallSite.current()
         blocks.check_thread_can_wait(start.owner)
 
         def guard(block: Block) -> None:
@@ -237,7 +237,7 @@ class Session(SessionBase, _Waits, _Closing):
     def close(self, reason: str = "") -> None:
         """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background."""
         if self._runner.is_usable or self._runner.is_forked:
-            self._runner.insist(lambda lease: self._core.end(lease, reason), self._lease)
+            self._runner.clean_up(lambda lease: self._core.end(lease, reason), self._lease)
 
 
 class _Iterator(IteratorBase[_T]):
@@ -310,7 +310,7 @@ class Cache(CacheBase, _Closing):
     def close(self) -> None:
         if copy := self._stop_reads():
             with contextlib.suppress(Closed):
-                copy.runner.insist(Mirror.close, copy.mirror)
+                copy.runner.clean_up(Mirror.close, copy.mirror)
 
 
 class Client(ClientBase, _Closing):
@@ -353,7 +353,7 @@ class Client(ClientBase, _Closing):
     def watch(self, key: Text, *, prefix: bool = False, start_revision: int = 0) -> Watch:
         """Reports all changes after this call, or from a revision on."""
         start = arguments.number("start_revision", start_revision)
-        watch = _watch.Watch(self._core.watches, arguments.span(key, prefix), start)
+        watch = _watch.Watch(self._core.watches, arguments.key_range(key, prefix), start)
         return self._runner.open(watch.open(), _watch.Watch.close, functools.partial(Watch, self._runner))
 
     def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Cache:
@@ -386,7 +386,7 @@ class Client(ClientBase, _Closing):
     def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
         core = self._core
-        core.runner.insist(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
+        core.runner.clean_up(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
 
     def leases(
         self,
@@ -427,7 +427,10 @@ class Client(ClientBase, _Closing):
         """
         core, request = self._core, Request.of(name, timeout, shared=shared, permits=permits)
         return _open(
-            core, core.locks.take_alone(core.wishes(LeaseSpec(ttl, holder)), request), core.locks.release, Lock
+            core,
+            core.locks.take_alone(core.grant_spec_factory(LeaseSpec(ttl, holder)), request),
+            core.locks.release,
+            Lock,
         )
 
     def locked(
@@ -480,11 +483,11 @@ class Client(ClientBase, _Closing):
         """
         _check_is_plain(work)
         core, request = self._core, Request.of(name, None, value=value)
-        wishes = core.wishes(LeaseSpec(ttl, holder))
+        new_spec = core.grant_spec_factory(LeaseSpec(ttl, holder))
         while True:
             leadership = None
             try:
-                with _open(core, core.locks.campaign(wishes, request), core.locks.release, Leadership) as leadership:
+                with _open(core, core.locks.campaign(new_spec, request), core.locks.release, Leadership) as leadership:
                     work(leadership)
                 return
             except (Closed, LeaseLost) as error:

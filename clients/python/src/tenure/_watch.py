@@ -6,9 +6,9 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
 from ._kv import KeyValue, key_value
-from ._net.race import PAUSE
-from ._net.supervisor import PATIENCE, Supervisor
-from ._net.watch_stream import FIRST_PING, Span, WatchStream
+from ._net.hedge import PAUSE
+from ._net.supervisor import RESPONSE_TIMEOUT, Supervisor
+from ._net.watch_stream import FIRST_PING, KeyRange, WatchStream
 from ._runtime.clock import now
 from ._runtime.runner import Shared
 from ._wire import etcd
@@ -43,19 +43,21 @@ class Watches:
         return self._feed if self._feed and self._feed.stream.is_open else await self._opening.result()
 
     async def _open(self, *, needs_answer: bool = False) -> WatchStream:
-        method, patience = "/etcdserverpb.Watch/Watch", PATIENCE
+        method, response_timeout = "/etcdserverpb.Watch/Watch", RESPONSE_TIMEOUT
         if self._feed and self._feed.has_gone_silent:
             # A proxy may choose the same member again. Or the server is only slow, and needs more time.
-            needs_answer, patience = True, 2 * self._feed.patience
+            needs_answer, response_timeout = True, 2 * self._feed.response_timeout
         if needs_answer:
             stream = await self.supervisor.open_answered(method, etcd.WatchResponse, FIRST_PING)
         else:
             stream = await self.supervisor.open(method, etcd.WatchResponse)
-        self._feed = WatchStream(stream, patience, has_pinged=needs_answer)
+        self._feed = WatchStream(stream, response_timeout, has_pinged=needs_answer)
         self.supervisor.add(self._feed.stream, self._feed.tick)
         return self._feed
 
-    async def changed(self, spans: Sequence[Span], revision: int, keys: Container[bytes] | None = None) -> None:
+    async def changed(
+        self, key_ranges: Sequence[KeyRange], revision: int, keys: Container[bytes] | None = None
+    ) -> None:
         """Returns when a key in one of the ranges may have changed after the revision. With `keys`, only they count."""
         done: asyncio.Future[TenureError | None] = self.cluster.runner.loop.create_future()
 
@@ -69,7 +71,7 @@ class Watches:
 
         try:
             feed = await self.feed()
-            ids = [feed.add(span, revision + 1, receive, wants_progress=False) for span in spans]
+            ids = [feed.add(key_range, revision + 1, receive, wants_progress=False) for key_range in key_ranges]
             try:
                 error = await done
             finally:
@@ -98,14 +100,14 @@ class PinnedWatches(Watches):
 
 
 class Watch:
-    def __init__(self, watches: Watches, span: Span, start: int) -> None:
+    def __init__(self, watches: Watches, key_range: KeyRange, start: int) -> None:
         # All earlier events have been returned. 0: the watch starts when the server confirms it.
         self.next_revision = start
         # How often the server has confirmed it.
         self.start_count = 0
         self._watches = watches
-        self._span = span
-        self._place: tuple[WatchStream, int] | None = None
+        self._key_range = key_range
+        self._subscription: tuple[WatchStream, int] | None = None
         # The place whose confirmation the reader has seen.
         self._started_at: tuple[WatchStream, int] | None = None
         self._inbox: asyncio.Queue[etcd.WatchResponse | TenureError] = asyncio.Queue()
@@ -154,16 +156,16 @@ class Watch:
         raise _closed()
 
     async def _receive(self) -> etcd.WatchResponse:
-        if self._place is None:
+        if self._subscription is None:
             feed = await self._watches.feed()
             if self._is_stopped:
                 raise _closed()
-            self._place = feed, feed.add(self._span, self.next_revision, self._take, wants_progress=True)
+            self._subscription = feed, feed.add(self._key_range, self.next_revision, self._take, wants_progress=True)
         response = await self._inbox.get()
         if response is self._progress:
             self._progress = None
         if isinstance(response, TenureError):
-            self._place = None
+            self._subscription = None
             raise response
         return response
 
@@ -181,7 +183,7 @@ class Watch:
 
     def _note(self, response: etcd.WatchResponse) -> list[Event]:
         if response.created:
-            self.start_count, self._started_at = self.start_count + 1, self._place
+            self.start_count, self._started_at = self.start_count + 1, self._subscription
         if response.events:
             self.next_revision = response.events[-1].kv.mod_revision + 1
         elif not (response.created and self.next_revision):
@@ -198,23 +200,23 @@ class Watch:
 
         The stream must have answered since. Otherwise, the read may come from a server whose data was replaced.
         """
-        if self._is_stopped or not self._place or self._place is not self._started_at:
+        if self._is_stopped or not self._subscription or self._subscription is not self._started_at:
             return False
-        return self.next_revision > revision and self._place[0].stream.call.heard_at >= read_at
+        return self.next_revision > revision and self._subscription[0].stream.call.heard_at >= read_at
 
     def request_progress(self, read_at: float) -> None:
         """Asks for the response that `has_reached` needs."""
-        if self._place:
-            self._place[0].demand_progress(read_at)
+        if self._subscription:
+            self._subscription[0].demand_progress(read_at)
 
     @property
     def is_receiving(self) -> bool:
         """Whether a large response is arriving."""
-        return self._place is not None and self._place[0].stream.call.is_transferring
+        return self._subscription is not None and self._subscription[0].stream.call.is_transferring
 
     def _leave(self, error: TenureError) -> None:
-        if self._place:
-            feed, watch_id = self._place
+        if self._subscription:
+            feed, watch_id = self._subscription
             feed.remove(watch_id, error)
 
     def stop(self) -> None:

@@ -16,7 +16,7 @@ from . import _arguments as arguments
 from . import _callbacks, _watch
 from . import _kv as kv
 from ._arguments import Text
-from ._blocks import Block, Place
+from ._blocks import Block, CallSite
 from ._caches.mirror import Mirror
 from ._core import Core
 from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, SessionBase, leads_again
@@ -27,8 +27,8 @@ from ._leases import table as lease_table
 from ._leases.spec import TTL_MIN, LeaseSpec
 from ._leases.table import LeaseChanges, LeaseInfo
 from ._locks import queue
+from ._locks.acquisition import Entry
 from ._locks.queue import Request
-from ._locks.taking import Entry
 from ._runtime.runner import Runner, Undo, Work
 from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
@@ -47,7 +47,7 @@ class Opening(Coroutine[Any, Any, _C]):
         self._work = work
         self._again = again
         self._was_entered = False
-        self._blocks: list[tuple[Place, _C]] = []
+        self._blocks: list[tuple[CallSite, _C]] = []
 
     def __await__(self) -> Generator[Any, None, _C]:
         return self._work.__await__()
@@ -62,7 +62,7 @@ class Opening(Coroutine[Any, Any, _C]):
         self._work.close()
 
     async def __aenter__(self) -> _C:
-        start = Place.current()
+        start = CallSite.current()
         opened = next((opened for outer, opened in self._blocks if outer.owner == start.owner), None)
         if opened is None:
             work = self._again() if self._again and self._was_entered else self._work
@@ -75,7 +75,7 @@ class Opening(Coroutine[Any, Any, _C]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        at = Place.current().find_start([start for start, _ in self._blocks])
+        at = CallSite.current().find_start([start for start, _ in self._blocks])
         await self._blocks.pop(at)[1].__aexit__(kind, error, trace)
 
 
@@ -158,13 +158,13 @@ class Lock(LockBase, _Waits):
 
     async def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
         try:
-            await self._runner.insist_async(end, what)
+            await self._runner.clean_up_async(end, what)
         except Closed:
             if not entry.is_released:
                 entry.check()
 
     async def __aenter__(self) -> Self:
-        blocks, start = self._blocks, Place.current()
+        blocks, start = self._blocks, CallSite.current()
         block = blocks.adopt(start) or await self._runner.wait(blocks.acquire(start), blocks.end)
         blocks.push(block)
         # A timeout that expires at the loss tells its own cancellation from those of others.
@@ -264,7 +264,7 @@ class Session(SessionBase, _Waits, _Closing):
     async def close(self, reason: str = "") -> None:
         """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background."""
         if self._runner.is_usable or self._runner.is_forked:
-            await self._runner.insist_async(lambda lease: self._core.end(lease, reason), self._lease)
+            await self._runner.clean_up_async(lambda lease: self._core.end(lease, reason), self._lease)
 
 
 class _Iterator(IteratorBase[_T]):
@@ -331,7 +331,7 @@ class Cache(CacheBase, _Closing):
     async def close(self) -> None:
         if copy := self._stop_reads():
             with contextlib.suppress(Closed):
-                await copy.runner.insist_async(Mirror.close, copy.mirror)
+                await copy.runner.clean_up_async(Mirror.close, copy.mirror)
 
 
 class Client(ClientBase, _Closing):
@@ -360,7 +360,7 @@ class Client(ClientBase, _Closing):
     def watch(self, key: Text, *, prefix: bool = False, start_revision: int = 0) -> Opening[Watch]:
         """Reports all changes after it has opened, or from a revision on."""
         start = arguments.number("start_revision", start_revision)
-        watch = _watch.Watch(self._core.watches, arguments.span(key, prefix), start)
+        watch = _watch.Watch(self._core.watches, arguments.key_range(key, prefix), start)
         return _open(
             self._runner, watch.open, _watch.Watch.close, lambda watch: Watch(self._runner, watch), repeats=False
         )
@@ -390,7 +390,7 @@ class Client(ClientBase, _Closing):
     async def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
         core = self._core
-        await core.runner.insist_async(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
+        await core.runner.clean_up_async(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
 
     async def leases(
         self,
@@ -428,7 +428,7 @@ class Client(ClientBase, _Closing):
 
         def start() -> Work[Entry]:
             request = Request.of(name, timeout, shared=shared, permits=permits)
-            return core.locks.take_alone(core.wishes(LeaseSpec(ttl, holder)), request)
+            return core.locks.take_alone(core.grant_spec_factory(LeaseSpec(ttl, holder)), request)
 
         return _take(core, start, Lock)
 
@@ -479,7 +479,7 @@ class Client(ClientBase, _Closing):
         """
         arguments.function(work)
         core, request = self._core, Request.of(name, None, value=value)
-        campaign = functools.partial(core.locks.campaign, core.wishes(LeaseSpec(ttl, holder)), request)
+        campaign = functools.partial(core.locks.campaign, core.grant_spec_factory(LeaseSpec(ttl, holder)), request)
         while True:
             leadership = None
             try:

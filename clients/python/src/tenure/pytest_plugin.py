@@ -21,7 +21,7 @@ from ._wire import leases as wire
 __all__ = ["Server", "tenure_aio_client", "tenure_client", "tenure_server"]
 
 # How long the start of the server and each call may take. Machines that run tests are often busy.
-_PATIENCE = 60
+_START_TIMEOUT = 60
 # With the port 0, the system chooses a free one, so that concurrent runs cannot collide.
 _FLAGS = """--listen-client-urls=http://127.0.0.1:0 --listen-peer-urls= --log-format=json --unsafe-no-fsync --bcrypt-cost=4
 --wal-segment-bytes=8388608 --wal-spare-segments=0 --ballast-bytes=0""".split()
@@ -59,7 +59,7 @@ def tenure_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture
 def _tenure_empty_server(tenure_server: Server) -> Server:
-    with Client(tenure_server.endpoint, timeout=_PATIENCE) as client:
+    with Client(tenure_server.endpoint, timeout=_START_TIMEOUT) as client:
         client._core.runner.block(_reset(client._core))
         client.delete("", prefix=True)
     return tenure_server
@@ -68,14 +68,14 @@ def _tenure_empty_server(tenure_server: Server) -> Server:
 @pytest.fixture
 def tenure_client(_tenure_empty_server: Server) -> Iterator[Client]:
     """A `tenure.Client` of a server that has no keys, leases or prefixes for strict caches."""
-    with Client(_tenure_empty_server.endpoint, timeout=_PATIENCE) as client:
+    with Client(_tenure_empty_server.endpoint, timeout=_START_TIMEOUT) as client:
         yield client
 
 
 @pytest.fixture
 def tenure_aio_client(_tenure_empty_server: Server) -> Iterator[aio.Client]:
     """Like `tenure_client`, but a `tenure.aio.Client`. It works in any event loop of asyncio."""
-    client = aio.Client(_tenure_empty_server.endpoint, timeout=_PATIENCE)
+    client = aio.Client(_tenure_empty_server.endpoint, timeout=_START_TIMEOUT)
     yield client
     client._core.close()
 
@@ -109,7 +109,7 @@ def _run(program: str, folder: Path) -> Iterator[Server]:
             [*command, *_FLAGS], env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
         )
     try:
-        end = now() + _PATIENCE
+        end = now() + _START_TIMEOUT
         while not (endpoint := _endpoint(log)):
             if supervisor.poll() is not None or now() > end:
                 pytest.fail(f"`{program} serve` did not start:\n{log.read_text(errors='replace')}", pytrace=False)

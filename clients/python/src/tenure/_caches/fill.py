@@ -1,7 +1,8 @@
-"""Values that one caller in the cluster computes for all.
+"""Fills a missing key of a cache, so that only one caller in the cluster computes its value.
 
-That caller first writes a mark to the key, on a lease that ends with the caller. The result replaces the mark only if
-the key has not changed since. So deleting the key also discards a result that is being computed.
+That caller first writes a placeholder, the mark, on a lease that expires if the caller crashes. Other callers see
+the mark and wait. The result replaces the mark only if the key has not changed since. So deleting the key also
+discards a result that is being computed.
 """
 
 import asyncio
@@ -12,10 +13,10 @@ from dataclasses import dataclass
 from .. import _arguments as arguments
 from .. import _kv as kv
 from .._arguments import Text
-from .._leases.grants import Leases, Wish
+from .._leases.grants import GrantSpec, Leases
 from .._leases.lease import Lease
 from .._runtime.clock import now
-from .._runtime.gate import Gate
+from .._runtime.limiter import Limiter
 from .._wire import etcd
 from .._wire import leases as wire
 from ..errors import InvalidArgument
@@ -37,12 +38,12 @@ class Filler:
         self._leases = leases
         self._mirror = mirror
         # The callers of this process wait for each other without asking the cluster.
-        self._gates: weakref.WeakValueDictionary[bytes, Gate] = weakref.WeakValueDictionary()
+        self._key_mutexes: weakref.WeakValueDictionary[bytes, Limiter] = weakref.WeakValueDictionary()
 
     async def value_or_mark(self, key: bytes) -> bytes | Mark:
         """With a mark, the caller must compute the value, and then `unmark`."""
         mirror = self._mirror
-        async with self._gates.setdefault(key, Gate(1)):
+        async with self._key_mutexes.setdefault(key, Limiter(1)):
             while True:
                 if not mirror.is_fresh():
                     await mirror.refresh()
@@ -57,7 +58,7 @@ class Filler:
                     return mark
 
     async def _mark(self, key: bytes) -> Mark | None:
-        lease = await self._leases.hold(Wish(wire.NewLease(ttl_ms=MARK_TTL_MS, holder="cache", forget=True)))
+        lease = await self._leases.hold(GrantSpec(wire.NewLease(ttl_ms=MARK_TTL_MS, holder="cache", forget=True)))
         mark = None
         try:
             when = kv.Compare.create_revision(key, "==", 0)

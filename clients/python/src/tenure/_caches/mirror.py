@@ -8,13 +8,13 @@ import math
 from .. import _arguments as arguments
 from .._arguments import Text
 from .._kv import KeyValue, key_value
-from .._net.race import PAUSE
+from .._net.hedge import PAUSE
 from .._runtime import clock
 from .._runtime.runner import Shared, first
 from .._watch import Watch, Watches
 from .._wire import etcd
 from ..errors import Closed, InvalidArgument, TenureError, Unavailable
-from .strict import Right
+from .strict import StrictLease
 
 # The value of a key that is being computed.
 FILLING = b"\0filling"
@@ -25,17 +25,17 @@ _COMPARED_BYTES_MAX = 64 << 10
 class Mirror:
     """Any thread may read it. Readers take no lock: each change of `_keys` is one atomic step."""
 
-    def __init__(self, watches: Watches, prefix: Text, max_age: float, right: Right | None = None) -> None:
+    def __init__(self, watches: Watches, prefix: Text, max_age: float, strict_lease: StrictLease | None = None) -> None:
         self.prefix = arguments.data("a prefix", prefix)
         self.max_age = arguments.seconds("max_age", max_age)
         self.revision = 0
         # When the last linearizable read was sent whose revision the copy has reached.
         self.confirmed_at = -math.inf
-        self.is_closed, self.is_strict = False, right is not None
+        self.is_closed, self.is_strict = False, strict_lease is not None
         self.cluster = watches.cluster
-        self._right = right
+        self._strict_lease = strict_lease
         self._watches = watches.apart()
-        self._span = arguments.span(self.prefix, prefix=True)
+        self._key_range = arguments.key_range(self.prefix, prefix=True)
         self._keys: dict[bytes, KeyValue | None] = {}
         self._cluster_id = self._changed_at = 0
         # The last start of the watch at which the server had the history of the copy.
@@ -57,13 +57,13 @@ class Mirror:
         if self._task:
             return
         try:
-            if self._right:
-                await self._right.open()
+            if self._strict_lease:
+                await self._strict_lease.open()
             await self._load()
             self._check_open()
         except BaseException:
-            if self._right:
-                self._right.release()
+            if self._strict_lease:
+                self._strict_lease.release()
             raise
         self._task = self.cluster.runner.spawn(self._run())
 
@@ -74,7 +74,7 @@ class Mirror:
         if self._task:
             self._task.cancel()
             self._watch.stop()
-        return self._right.release() if self._right else []
+        return self._strict_lease.release() if self._strict_lease else []
 
     async def close(self) -> None:
         if attempts := self.stop():
@@ -87,7 +87,9 @@ class Mirror:
     def is_fresh(self) -> bool:
         self.cluster.runner.check()
         self._check_open()
-        return clock.now() < (self._right.until if self._right else clock.deadline(self.confirmed_at, self.max_age))
+        return clock.now() < (
+            self._strict_lease.until if self._strict_lease else clock.deadline(self.confirmed_at, self.max_age)
+        )
 
     def inside(self, key: Text) -> bytes:
         encoded = arguments.data("a key", key)
@@ -122,7 +124,7 @@ class Mirror:
 
     async def _ask(self) -> tuple[float, etcd.ResponseHeader]:
         sent_at, watch, reached = clock.now(), self._watch, self.revision
-        newest = (await self.cluster.read(etcd.RangeRequest(key=self._span[0], count_only=True))).header
+        newest = (await self.cluster.read(etcd.RangeRequest(key=self._key_range[0], count_only=True))).header
         if newest.cluster_id != self._cluster_id or newest.revision < reached:
             # The data was replaced. Without its watch, the copy is loaded again.
             watch.stop()
@@ -152,24 +154,26 @@ class Mirror:
         return is_same_data and self._watch.has_reached(newest.revision, read_at)
 
     async def _load(self) -> None:
-        if self._right:
-            self._right.unload()
+        if self._strict_lease:
+            self._strict_lease.unload()
         sent_at = clock.now()
-        response = await self.cluster.read(etcd.RangeRequest(key=self._span[0], range_end=self._span[1]))
+        response = await self.cluster.read(etcd.RangeRequest(key=self._key_range[0], range_end=self._key_range[1]))
         self._keys = {kv.key: key_value(kv) for kv in response.kvs}
         self._cluster_id = response.header.cluster_id
         self.revision = self._changed_at = response.header.revision
         self.confirmed_at = sent_at
-        self._watch, self._checked_start = Watch(self._watches, self._span, self.revision + 1), 0
+        self._watch, self._checked_start = Watch(self._watches, self._key_range, self.revision + 1), 0
         self._moved.set()
-        if self._right:
-            self._right.loaded(self._cluster_id, self.revision)
+        if self._strict_lease:
+            self._strict_lease.loaded(self._cluster_id, self.revision)
 
     async def _run(self) -> None:
         while True:
             began = clock.now()
             with contextlib.suppress(TenureError):
-                await first(self._follow(), self._keep_fresh(), *([self._right.keep()] if self._right else []))
+                await first(
+                    self._follow(), self._keep_fresh(), *([self._strict_lease.keep()] if self._strict_lease else [])
+                )
             self._watch.stop()
             while True:
                 await asyncio.sleep(began + 5 * PAUSE - clock.now())
@@ -194,12 +198,14 @@ class Mirror:
             if changes:
                 self._changed_at = self.revision
             self._moved.set()
-            if self._right:
-                self._right.moved(self.revision, has_changed=bool(changes))
+            if self._strict_lease:
+                self._strict_lease.moved(self.revision, has_changed=bool(changes))
 
     async def _has_same_history(self) -> bool:
         """A server that starts again without its data has the same cluster ID, and may soon have a higher revision."""
-        request = etcd.RangeRequest(key=self._span[0], range_end=self._span[1], revision=self.revision, limit=1)
+        request = etcd.RangeRequest(
+            key=self._key_range[0], range_end=self._key_range[1], revision=self.revision, limit=1
+        )
         request.sort_target, request.sort_order = etcd.RangeRequest.MOD, etcd.RangeRequest.DESCEND
         sizes = itertools.accumulate(len(kv.key) + len(kv.value) for kv in self._keys.values() if kv)
         if all(size <= _COMPARED_BYTES_MAX for size in sizes):

@@ -1,4 +1,10 @@
-"""The right of a strict cache to answer from its copy. See "Strict caches" in docs/reference/clients.md."""
+"""The lease that lets a strict cache answer from memory. A strict cache never returns an old value after a write was
+acknowledged: while it holds this lease, the cluster delays the response to each write until the cache has confirmed
+the write.
+
+The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the cache has
+all changes that came before it. See "Strict caches" in docs/reference/clients.md.
+"""
 
 import asyncio
 import contextlib
@@ -6,10 +12,10 @@ import logging
 import math
 from collections.abc import Callable
 
-from .._leases.grants import Leases, Wish
+from .._leases.grants import GrantSpec, Leases
 from .._leases.lease import Lease
-from .._net.lines import Lines
-from .._net.race import PAUSE
+from .._net.hedge import PAUSE
+from .._net.renewal_stream import RenewalStreams
 from .._runtime.log import log
 from .._runtime.runner import first
 from .._wire import leases as wire
@@ -18,19 +24,21 @@ from ..errors import StoreFull, TenureError
 GRANT_PAUSE = 0.5
 
 
-class Right:
-    def __init__(self, leases: Leases, confirmations: Lines[wire.ConfirmResponse], wish: Callable[[], Wish]) -> None:
+class StrictLease:
+    def __init__(
+        self, leases: Leases, confirmations: RenewalStreams[wire.ConfirmResponse], grant_spec: Callable[[], GrantSpec]
+    ) -> None:
         # Readers of any thread compare it with the clock.
         self.until = -math.inf
         self._leases = leases
         self._confirmations = confirmations
-        self._wish = wish
+        self._grant_spec = grant_spec
         self._lease: Lease | None = None
         # The last grant or renewal gives this deadline to a copy that has reached this revision.
         self._offer = (-math.inf, 0)
         # What readers see. 0 if the copy is older than the lease, or from another cluster.
         self._revision = 0
-        self._has_news = asyncio.Event()
+        self._needs_confirm = asyncio.Event()
 
     async def open(self) -> None:
         # Reads still work then. They ask the cluster.
@@ -38,7 +46,7 @@ class Right:
             await self._grant()
 
     async def _grant(self) -> None:
-        self._lease = await self._leases.hold(self._wish())
+        self._lease = await self._leases.hold(self._grant_spec())
         self._lease.on_exception = self._renewed
         self._offer = self._lease.deadline, self._lease.cache_revision
 
@@ -53,7 +61,7 @@ class Right:
         self.until, self._revision = -math.inf, 0
 
     def loaded(self, cluster_id: int, revision: int) -> None:
-        if self._lease and self._lease.terms.cluster_id == cluster_id:
+        if self._lease and self._lease.params.cluster_id == cluster_id:
             self._revision = revision
             self.moved(revision, has_changed=True)
 
@@ -63,7 +71,7 @@ class Right:
             if revision >= self._offer[1]:
                 self.until = max(self.until, self._offer[0])
             if has_changed:
-                self._has_news.set()
+                self._needs_confirm.set()
 
     async def keep(self) -> None:
         """Confirms changes while the lease lasts. Returns when it has a new one, for which the copy must be loaded again."""
@@ -82,13 +90,13 @@ class Right:
 
     async def _confirm(self, lease: Lease) -> None:
         while True:
-            await self._has_news.wait()
-            self._has_news.clear()
-            request = wire.ConfirmRequest(id=lease.id, secret=lease.terms.secret, revision=self._revision)
+            await self._needs_confirm.wait()
+            self._needs_confirm.clear()
+            request = wire.ConfirmRequest(id=lease.id, secret=lease.params.secret, revision=self._revision)
             try:
-                await self._confirmations.ask(request, lease.terms.cluster_id, lease.ttl, lease.ttl / 3)
+                await self._confirmations.ask(request, lease.params.cluster_id, lease.ttl, lease.ttl / 3)
             except TenureError:
-                self._has_news.set()
+                self._needs_confirm.set()
                 await asyncio.sleep(PAUSE / 2)
 
     def release(self) -> list[asyncio.Future[None]]:

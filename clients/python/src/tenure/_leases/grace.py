@@ -1,4 +1,6 @@
-"""Gets a lost lease back in its grace period. See "Grace periods" in docs/reference/clients.md."""
+"""Recovers a lease that was not renewed in time. That is possible during its grace period: an optional time after
+the TTL in which the cluster still keeps the lease and its keys. See "Grace periods" in docs/reference/clients.md.
+"""
 
 import asyncio
 import contextlib
@@ -34,12 +36,12 @@ async def recover(leases: Leases, lost: Lease) -> Lease:
 async def _renew(leases: Leases, lost: Lease) -> Lease:
     """Tries until the cluster answers. The result is being renewed."""
     ttl_ms = round(lost.granted_ttl * 1000)
-    request = wire.KeepAliveRequest(ids=[lost.id], secret=lost.terms.secret, expected_ttl_ms=ttl_ms)
+    request = wire.KeepAliveRequest(ids=[lost.id], secret=lost.params.secret, expected_ttl_ms=ttl_ms)
     while True:
         if lost.parent and (loss := lost.parent.loss()):
             raise LeaseLost("the parent", loss)
         with contextlib.suppress(Unavailable):
-            sent_at, response = await leases.renewer.lines.ask(request, lost.terms.cluster_id, lost.ttl, lost.ttl)
+            sent_at, response = await leases.renewer.streams.ask(request, lost.params.cluster_id, lost.ttl, lost.ttl)
             if not response.refused:
                 break
         await asyncio.sleep(min(lost.ttl / 24, 1))

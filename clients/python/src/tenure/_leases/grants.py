@@ -14,18 +14,18 @@ from .._runtime.runner import closed, outcome
 from .._watch import Watches
 from .._wire import leases as wire
 from ..errors import Cause, Closed, InvalidArgument, LeaseLost, LeaseNotFound, Loss, TenureError, Unavailable
-from .lease import Adaptation, Lease, Terms
+from .lease import Adaptation, Lease, RenewalParams
+from .monitor import LeaseMonitor
+from .orphans import Orphans
 from .renewer import BATCH_MAX, Renewer
 from .revoker import Revoker
-from .sentry import Sentry
-from .strays import Strays
 
 # A grant of this many bytes is below the server's default limit for requests.
 GRANT_BYTES_MAX = 1_000_000
 
 
 @dataclass(frozen=True)
-class Wish:
+class GrantSpec:
     new: wire.NewLease
     parent: Lease | None = None
     adaptation: Adaptation | None = None
@@ -52,50 +52,54 @@ class Leases:
         self._secret = secrets.token_hex(16)
         self.renewer = Renewer(self.cluster)
         self.revoker = Revoker(self.cluster, self._secret)
-        self._sentry = Sentry(watches, self.renewer, lambda leases: self.give_up(leases, "its claim was deleted"))
-        self._strays = Strays(self.cluster, self.revoker)
+        self._monitor = LeaseMonitor(
+            watches, self.renewer, lambda leases: self.give_up(leases, "its claim was deleted")
+        )
+        self._orphans = Orphans(self.cluster, self.revoker)
         self._granting: set[asyncio.Task[None]] = set()
         self._is_closed = False
 
-    async def hold(self, wish: Wish) -> Lease:
-        (result,) = await self.grant([wish])
+    async def hold(self, grant_spec: GrantSpec) -> Lease:
+        (result,) = await self.grant([grant_spec])
         if isinstance(result, TenureError):
             raise result
         return result
 
-    async def grant(self, wishes: Sequence[Wish]) -> list[Lease | TenureError]:
+    async def grant(self, grant_specs: Sequence[GrantSpec]) -> list[Lease | TenureError]:
         """After an error or a cancellation, it revokes what it may have granted."""
-        for wish in wishes:
-            if wish.parent and (loss := wish.parent.loss()):
+        for grant_spec in grant_specs:
+            if grant_spec.parent and (loss := grant_spec.parent.loss()):
                 raise LeaseLost("the parent", loss)
-            wish.new.id, wish.new.parent = _new_id(), wish.parent.id if wish.parent else 0
-            wish.new.secret = self._secret if wish.new.holder_only else ""
+            grant_spec.new.id, grant_spec.new.parent = _new_id(), grant_spec.parent.id if grant_spec.parent else 0
+            grant_spec.new.secret = self._secret if grant_spec.new.holder_only else ""
         results: list[Lease | TenureError] = []
 
-        async def grant(batch: list[Wish], attempts: _Grant) -> None:
+        async def grant(batch: list[GrantSpec], attempts: _Grant) -> None:
             try:
                 results.extend(await self._grant(batch, attempts))
             finally:
                 if attempts.unanswered_count:
                     self._expect_late_copies(batch, results)
 
-        async def undo(granting: asyncio.Task[None], batch: list[Wish], attempts: _Grant) -> None:
+        async def undo(granting: asyncio.Task[None], batch: list[GrantSpec], attempts: _Grant) -> None:
             # A revoke that overtakes the grant would find nothing.
             if not attempts.sent_count:
                 attempts.is_withdrawn = True
                 granting.cancel()
             await asyncio.wait([granting])
             self.give_up([lease for lease in results if isinstance(lease, Lease)], "the grant was given up")
-            ids = [wish.new.id for wish in batch]
+            ids = [grant_spec.new.id for grant_spec in batch]
             if not attempts.sent_count:
                 self.revoker.unsettled.difference_update(ids)
             elif granting.cancelled() or isinstance(granting.exception(), Unavailable):
-                left = max(_time_left(wish.new.ttl_ms / 1000, wish.new.grace_ms / 1000) for wish in batch)
+                left = max(
+                    _time_left(grant_spec.new.ttl_ms / 1000, grant_spec.new.grace_ms / 1000) for grant_spec in batch
+                )
                 self.revoker.release(ids, "the grant was given up", 0, left)
 
-        for batch in _batches(wishes):
-            self.revoker.unsettled.update(wish.new.id for wish in batch)
-            attempts = _Grant([wish.new for wish in batch], lambda: self._is_closed)
+        for batch in _batches(grant_specs):
+            self.revoker.unsettled.update(grant_spec.new.id for grant_spec in batch)
+            attempts = _Grant([grant_spec.new for grant_spec in batch], lambda: self._is_closed)
             granting = self.cluster.runner.try_later(grant(batch, attempts))
             self._granting.add(granting)
             granting.add_done_callback(self._granting.discard)
@@ -107,15 +111,15 @@ class Leases:
                 raise
         return results
 
-    def _expect_late_copies(self, batch: list[Wish], results: list[Lease | TenureError]) -> None:
+    def _expect_late_copies(self, batch: list[GrantSpec], results: list[Lease | TenureError]) -> None:
         held = {lease.id: lease for lease in results if isinstance(lease, Lease)}
-        for wish in batch:
-            if wish.parent and not wish.new.ttl_ms:
-                self._strays.add(wish.new.id, wish.parent, held.get(wish.new.id))
+        for grant_spec in batch:
+            if grant_spec.parent and not grant_spec.new.ttl_ms:
+                self._orphans.add(grant_spec.new.id, grant_spec.parent, held.get(grant_spec.new.id))
 
-    async def _grant(self, batch: list[Wish], attempts: _Grant) -> list[Lease | TenureError]:
-        ids = [wish.new.id for wish in batch]
-        writes_keys = any(wish.new.keys or wish.new.resource for wish in batch)
+    async def _grant(self, batch: list[GrantSpec], attempts: _Grant) -> list[Lease | TenureError]:
+        ids = [grant_spec.new.id for grant_spec in batch]
+        writes_keys = any(grant_spec.new.keys or grant_spec.new.resource for grant_spec in batch)
         try:
             sent_at, response = await self.cluster.grant(attempts, with_id=writes_keys)
         except TenureError as error:
@@ -127,20 +131,24 @@ class Leases:
         self.revoker.unsettled.difference_update(ids)
         results: list[Lease | TenureError] = []
         # With fewer objects, renewals miss the CPU's cache less often.
-        shared: dict[Terms, Terms] = {}
-        for wish, result in zip(batch, response.results, strict=True):
+        shared: dict[RenewalParams, RenewalParams] = {}
+        for grant_spec, result in zip(batch, response.results, strict=True):
             if result.HasField("refusal"):
                 results.append(of_refusal(result.refusal))
             elif result.lease.state == wire.STATE_UNSPECIFIED:
                 results.append(LeaseNotFound("the lease ended before its grant was answered. Use a longer ttl."))
             else:
-                terms = Terms(response.header.cluster_id, wish.new.secret, wish.new.ttl_ms if wish.adaptation else 0)
-                lease = Lease(result.lease, shared.setdefault(terms, terms), sent_at, wish.parent)
-                lease.adaptation = wish.adaptation
+                params = RenewalParams(
+                    response.header.cluster_id,
+                    grant_spec.new.secret,
+                    grant_spec.new.ttl_ms if grant_spec.adaptation else 0,
+                )
+                lease = Lease(result.lease, shared.setdefault(params, params), sent_at, grant_spec.parent)
+                lease.adaptation = grant_spec.adaptation
                 if lease.granted_ttl:
                     self.renewer.add(lease, sent_at, result.lease.remaining_ms / 1000)
-                if not wish.is_watched:
-                    self._sentry.add(lease, wish.new.resource)
+                if not grant_spec.is_watched:
+                    self._monitor.add(lease, grant_spec.new.resource)
                 results.append(lease)
         return results
 
@@ -159,7 +167,7 @@ class Leases:
 
     async def confirm(self, lease: Lease) -> None:
         """Asks the cluster now whether the lease is lost."""
-        await self._sentry.check([lease])
+        await self._monitor.check([lease])
 
     def let_go(self, lease: Lease, detail: str = "") -> None:
         """Stops the renewals, also those after a recovery."""
@@ -170,8 +178,8 @@ class Leases:
     def give_up(self, leases: Sequence[Lease], reason: str = "") -> list[asyncio.Future[None]]:
         """Stops the renewals, and revokes the leases in the background. Returns the first attempts."""
         attempts = []
-        for cluster_id in {lease.terms.cluster_id for lease in leases}:
-            group = [lease for lease in leases if lease.terms.cluster_id == cluster_id]
+        for cluster_id in {lease.params.cluster_id for lease in leases}:
+            group = [lease for lease in leases if lease.params.cluster_id == cluster_id]
             # After its TTL was shortened, a lease can have more time left.
             left = max(
                 _time_left(lease.granted_ttl and max(lease.granted_ttl, lease.remaining()), lease.grace)
@@ -189,13 +197,13 @@ class Leases:
         for attempt in self.give_up(leases, reason):
             await asyncio.shield(attempt)
 
-    async def close(self, patience: float) -> None:
+    async def close(self, timeout: float) -> None:
         self._is_closed = True
         ids, granting = {*self.renewer.leases, *self.revoker.unsettled}, set(self._granting)
         for lease in list(self.renewer.leases.values()):
             self.let_go(lease, "the client was closed")
         with contextlib.suppress(TenureError, TimeoutError):
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 await self.revoker.send(list(ids), "the client was closed", is_own=True)
                 # The revoke may have overtaken these grants.
                 if granting:
@@ -220,15 +228,15 @@ def _time_left(ttl: float, grace: float) -> float:
     return ttl + grace if ttl else math.inf
 
 
-def _batches(wishes: Sequence[Wish]) -> Iterator[list[Wish]]:
-    batch, size = list[Wish](), 0
-    for wish in wishes:
-        key_count = max(1, len(wish.new.keys) + bool(wish.new.resource))
-        weight = max(wish.new.ByteSize() + 4, key_count * GRANT_BYTES_MAX // BATCH_MAX)
+def _batches(grant_specs: Sequence[GrantSpec]) -> Iterator[list[GrantSpec]]:
+    batch, size = list[GrantSpec](), 0
+    for grant_spec in grant_specs:
+        key_count = max(1, len(grant_spec.new.keys) + bool(grant_spec.new.resource))
+        weight = max(grant_spec.new.ByteSize() + 4, key_count * GRANT_BYTES_MAX // BATCH_MAX)
         if batch and size + weight > GRANT_BYTES_MAX:
             yield batch
             batch, size = [], 0
-        batch.append(wish)
+        batch.append(grant_spec)
         size += weight
     if batch:
         yield batch

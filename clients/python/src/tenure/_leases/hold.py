@@ -1,4 +1,8 @@
-"""The deadline and the state of something that is held. Any thread may ask for them, and none takes a lock."""
+"""The base class of held leases and locks. It has the local deadline, and derives the state from it: held, at risk
+or lost.
+
+Any thread may read the state, without a mutex.
+"""
 
 import asyncio
 import contextlib

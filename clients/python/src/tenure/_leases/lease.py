@@ -1,4 +1,4 @@
-"""A lease that this process holds, and the choice of its TTL."""
+"""A lease that this process holds. If its TTL is adaptive, the TTL follows the time that renewals take."""
 
 import copy
 import math
@@ -13,8 +13,8 @@ from .hold import Hold
 UNANSWERED, LIFETIME_OVER = Loss(Cause.UNANSWERED), Loss(Cause.LIFETIME_OVER)
 
 
-class Terms(NamedTuple):
-    """Leases with the same terms can share a renewal."""
+class RenewalParams(NamedTuple):
+    """Leases with the same parameters can share a renewal."""
 
     cluster_id: int
     secret: str = ""
@@ -47,9 +47,9 @@ class Lease(Hold):
     # Gets the deadline and the lease of each renewal that lists it as an exception.
     on_exception: Callable[[float, wire.Lease], None] | None = None
 
-    def __init__(self, granted: wire.Lease, terms: Terms, sent_at: float, parent: "Lease | None") -> None:
+    def __init__(self, granted: wire.Lease, params: RenewalParams, sent_at: float, parent: "Lease | None") -> None:
         self.id = granted.id
-        self.terms = terms
+        self.params = params
         self.holder = granted.holder
         self.is_reserved = bool(granted.reserved_for)
         self.granted_ttl, self.grace = granted.ttl_ms / 1000, granted.grace_ms / 1000

@@ -9,13 +9,13 @@ from operator import attrgetter
 from typing import TypeVar
 
 from .._net.cluster import Cluster
-from .._net.lines import Lines
-from .._net.race import PAUSE
+from .._net.hedge import PAUSE
+from .._net.renewal_stream import RenewalStreams
 from .._runtime import clock
 from .._runtime.log import log
 from .._wire import leases as wire
 from ..errors import Cause, Loss, TenureError, Unavailable
-from .lease import LIFETIME_OVER, UNANSWERED, Lease, Terms
+from .lease import LIFETIME_OVER, UNANSWERED, Lease, RenewalParams
 
 _K = TypeVar("_K")
 
@@ -25,7 +25,7 @@ SLOTS = 7
 INTERVAL_MIN = 0.01
 
 # With these, the loops over all leases run in C.
-_ID, _TERMS, _PARENT = attrgetter("id"), attrgetter("terms"), attrgetter("parent")
+_ID, _PARAMS, _PARENT = attrgetter("id"), attrgetter("params"), attrgetter("parent")
 _OWN_TTL, _GRANTED_TTL = attrgetter("own_ttl"), attrgetter("granted_ttl")
 _NOT_PERMITTED = Loss(Cause.REFUSED, "the user lacks the permission to renew it")
 
@@ -34,7 +34,7 @@ class Renewer:
     def __init__(self, cluster: Cluster) -> None:
         # The leases to revoke when the client is closed.
         self.leases: dict[int, Lease] = {}
-        self.lines = Lines(cluster, "/tenure.v1.Leases/KeepAlive", wire.KeepAliveResponse)
+        self.streams = RenewalStreams(cluster, "/tenure.v1.Leases/KeepAlive", wire.KeepAliveResponse)
         self._cluster = cluster
         self._due: dict[float, list[Lease]] = {}
         # Clients that start together renew at different times.
@@ -51,13 +51,13 @@ class Renewer:
 
     async def renew_now(self, lease: Lease, ttl_ms: int = 0) -> None:
         """An extra renewal, which can change the TTL. The regular one stays in time, because no deadline moves back."""
-        terms = lease.terms._replace(ttl_ms=ttl_ms or lease.terms.ttl_ms)
+        params = lease.params._replace(ttl_ms=ttl_ms or lease.params.ttl_ms)
         if ttl_ms:
             lease.adaptation = None
-            lease.terms = terms._replace(ttl_ms=round(lease.granted_ttl * 1000))
-        if (await self._ask([lease], terms, lease.ttl, self._cluster.timeout))[1]:
+            lease.params = params._replace(ttl_ms=round(lease.granted_ttl * 1000))
+        if (await self._ask([lease], params, lease.ttl, self._cluster.timeout))[1]:
             raise TenureError(f"{lease.name} was not renewed: {_NOT_PERMITTED.detail}")
-        lease.terms = terms
+        lease.params = params
 
     def _schedule(self, leases: list[Lease], sent_at: float, remaining: float) -> None:
         interval = max(remaining / 3, INTERVAL_MIN)
@@ -76,19 +76,19 @@ class Renewer:
         # The loop may stop before a new task has started.
         if not self._cluster.runner.is_usable:
             return
-        for leases in _grouped(sorted(self._due.pop(due), key=_ID), _TERMS).values():
+        for leases in _grouped(sorted(self._due.pop(due), key=_ID), _PARAMS).values():
             for at in range(0, len(leases), BATCH_MAX):
                 self._cluster.runner.spawn(self._renew(leases[at : at + BATCH_MAX]))
 
     async def _renew(self, leases: list[Lease]) -> None:
-        began, terms, has_failed = clock.now(), leases[0].terms, False
+        began, params, has_failed = clock.now(), leases[0].params, False
         while leases := self._living(leases):
             ttl = min([min(map(_OWN_TTL, leases)), *(parent.ttl for parent in set(map(_PARENT, leases)) if parent)])
             try:
-                renewed, leases = await self._ask(leases, terms, ttl, min(ttl / 2, 10))
+                renewed, leases = await self._ask(leases, params, ttl, min(ttl / 2, 10))
                 for (sent_at, remaining), group in renewed.items():
                     self._schedule(group, sent_at, remaining)
-                    if terms.ttl_ms:
+                    if params.ttl_ms:
                         self._adapt(group, clock.now() - began)
             except TenureError as error:
                 threat = Loss(Cause.UNANSWERED if isinstance(error, Unavailable) else Cause.REFUSED, str(error))
@@ -103,9 +103,9 @@ class Renewer:
     def _adapt(self, leases: list[Lease], took: float) -> None:
         for lease in leases:
             if lease.adaptation and (ttl := lease.adaptation.next_ttl(lease.granted_ttl, took)) != lease.granted_ttl:
-                lease.terms = lease.terms._replace(ttl_ms=round(ttl * 1000))
+                lease.params = lease.params._replace(ttl_ms=round(ttl * 1000))
                 if ttl > lease.granted_ttl:
-                    self._cluster.runner.try_later(self._ask([lease], lease.terms, lease.ttl, lease.ttl))
+                    self._cluster.runner.try_later(self._ask([lease], lease.params, lease.ttl, lease.ttl))
 
     def _living(self, leases: list[Lease]) -> list[Lease]:
         now, living, lost = clock.now(), [], []
@@ -126,19 +126,19 @@ class Renewer:
             log(logging.WARNING, "lost %s: %s", _names(unwanted), unwanted[0].ended)
 
     async def _ask(
-        self, leases: list[Lease], terms: Terms, ttl: float, limit: float
+        self, leases: list[Lease], params: RenewalParams, ttl: float, limit: float
     ) -> tuple[dict[tuple[float, float], list[Lease]], list[Lease]]:
         """Moves the deadlines. Returns the renewed leases by the start and length of their time, and the refused ones."""
-        by_ttl = {terms.ttl_ms / 1000: leases} if terms.ttl_ms else _grouped(leases, _GRANTED_TTL)
+        by_ttl = {params.ttl_ms / 1000: leases} if params.ttl_ms else _grouped(leases, _GRANTED_TTL)
         expected_ms = round(max(by_ttl) * 1000)
         request = wire.KeepAliveRequest(
-            ids=list(map(_ID, leases)), ttl_ms=terms.ttl_ms, secret=terms.secret, expected_ttl_ms=expected_ms
+            ids=list(map(_ID, leases)), ttl_ms=params.ttl_ms, secret=params.secret, expected_ttl_ms=expected_ms
         )
-        sent_at, response = await self.lines.ask(request, terms.cluster_id, ttl, limit)
+        sent_at, response = await self.streams.ask(request, params.cluster_id, ttl, limit)
         exceptions = {lease.id: lease for lease in response.exceptions}
         renewed, refused = self._sort_out(by_ttl, exceptions, set(response.refused)) if exceptions else (by_ttl, [])
         for remaining, group in renewed.items():
-            _extend(group, clock.deadline(sent_at, remaining), terms.ttl_ms, exceptions)
+            _extend(group, clock.deadline(sent_at, remaining), params.ttl_ms, exceptions)
         return {(sent_at, remaining): group for remaining, group in renewed.items()}, refused
 
     def _sort_out(

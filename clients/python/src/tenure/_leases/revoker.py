@@ -31,7 +31,7 @@ class Revoker:
         first_attempt.add_done_callback(ignore)
         self.unsettled.update(ids)
 
-        async def insist() -> None:
+        async def retry() -> None:
             while True:
                 try:
                     await self.send(ids, reason, cluster_id, is_own=True)
@@ -47,7 +47,7 @@ class Revoker:
             if not first_attempt.done():
                 first_attempt.set_result(None)
 
-        self._cluster.runner.spawn(insist())
+        self._cluster.runner.spawn(retry())
         return first_attempt
 
     async def send(self, ids: Sequence[int], reason: str, cluster_id: int = 0, *, is_own: bool) -> None:

@@ -1,4 +1,4 @@
-"""What a program asks of a new lease."""
+"""The public options of a new lease, their validation, and their conversion to a grant request."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

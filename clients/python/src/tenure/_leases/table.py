@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from .. import _arguments as arguments
 from .._arguments import Text
 from .._net.cluster import Cluster
+from .._net.hedge import PAUSE
 from .._net.member import Stream
-from .._net.race import PAUSE
-from .._net.supervisor import PATIENCE, Supervisor
+from .._net.supervisor import RESPONSE_TIMEOUT, Supervisor
 from .._runtime.clock import now
 from .._wire import leases as wire
 from ..errors import Cause, Closed, InvalidArgument, Loss, TenureError, Unavailable
@@ -136,7 +136,9 @@ async def list_all(cluster: Cluster, request: wire.ListRequest) -> list[wire.Lea
 
 
 def _misses_heartbeat(stream: Stream[wire.WatchResponse]) -> bool:
-    return _HEARTBEATS in stream.call.headers and stream.is_silent(stream.call.heard_at + HEARTBEAT_INTERVAL, PATIENCE)
+    return _HEARTBEATS in stream.call.headers and stream.is_silent(
+        stream.call.heard_at + HEARTBEAT_INTERVAL, RESPONSE_TIMEOUT
+    )
 
 
 class LeaseWatch:

@@ -1,4 +1,7 @@
-"""A place in the queue of a lock or an election. See "Claims" in docs/reference/clients.md."""
+"""Creates a claim, waits until it holds its lock, and deletes it. A claim is one entry in the queue of a lock or an
+election: the key NAME/LEASE. Claims are ordered by their create revisions, which are also the fencing tokens. See
+"Claims" in docs/reference/clients.md.
+"""
 
 import asyncio
 import contextlib
@@ -9,9 +12,9 @@ from collections.abc import AsyncIterator, Sequence
 from .. import _kv as kv
 from .._leases.hold import Hold
 from .._leases.lease import Lease
-from .._net.cluster import HEAD_START, TXN, check_cluster
+from .._net.cluster import HEDGE_DELAY, TXN, check_cluster
+from .._net.hedge import PAUSE
 from .._net.member import Member
-from .._net.race import PAUSE
 from .._net.reasons import NotSent
 from .._runtime.clock import now
 from .._runtime.log import log
@@ -97,7 +100,7 @@ class Claim(Hold):
                 return response.responses[1].response_range.kvs[0].key == self.key
             if not response.responses[0].response_range.kvs:
                 ahead = [claim for claim in response.responses[1].response_range.kvs if queue.is_in_queue(name, claim)]
-                if queue.obstacles(self.request, ahead, permits):
+                if queue.blockers(self.request, ahead, permits):
                     raise timed_out(self.request)
                 return await self._enter(only_if_free=False)
             (existing,) = response.responses[0].response_range.kvs
@@ -110,23 +113,23 @@ class Claim(Hold):
         """Waits until this claim holds the lock, and then watches it."""
         revision, has_waited = self.token, False
         while not self._is_first:
-            keys, revision = await self._obstacles()
+            keys, revision = await self._blockers()
             if not keys:
                 break
             has_waited, name = True, self.request.name
             # One range with the number of permits would need permissions for other names, such as `NAME-2`.
-            spans = [queue.below(name), (name, b"")] if self.request.permits else [(keys[0], b""), (self.key, b"")]
+            key_ranges = [queue.below(name), (name, b"")] if self.request.permits else [(keys[0], b""), (self.key, b"")]
             async with timeout_at(self.request, end):
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(REREAD_INTERVAL * random.SystemRandom().uniform(0.8, 1)):
-                        await self._watches.changed(spans, revision, {*keys, self.key, name})
+                        await self._watches.changed(key_ranges, revision, {*keys, self.key, name})
         self.bind(self._cluster.runner.spawn(self._watch_key(revision)))
         if has_waited and self.request.permits:
             # Waiters of older versions watch for this write. The permit does not depend on it.
             touch = kv.Put(self.key, queue.PERMITTED, keep_lease=True)
-            self._cluster.runner.try_later(self._if_there([touch._wire]))
+            self._cluster.runner.try_later(self._if_claim_exists([touch._wire]))
 
-    async def _obstacles(self) -> tuple[list[bytes], int]:
+    async def _blockers(self) -> tuple[list[bytes], int]:
         """The keys that this claim waits for, and the revision of the read."""
         request = self.request
         # An exclusive claim needs only the key before it, unless that belongs to another lock.
@@ -139,25 +142,25 @@ class Claim(Hold):
         number = queue.number(setting[0]) if setting else 0
         if ahead and request.is_exclusive and number > self.token:
             raise PassedOver
-        return queue.obstacles(request, ahead, number or 1), response.header.revision
+        return queue.blockers(request, ahead, number or 1), response.header.revision
 
     async def _read_ahead(self, limit: int) -> etcd.TxnResponse:
         name = self.request.name
         ahead = etcd.RequestOp(request_range=queue.by_age(name, "DESCEND", limit, before=self.token))
         if self.request.permits:
-            return await self._if_there([ahead, kv.Get(name)._wire])
+            return await self._if_claim_exists([ahead, kv.Get(name)._wire])
         if self.request.is_exclusive:
             # A user who may only use the keys below the name cannot yield to a successor.
             with contextlib.suppress(PermissionDenied):
-                return await self._if_there([ahead, kv.Get(queue.key_of_chosen(name))._wire])
-        return await self._if_there([ahead])
+                return await self._if_claim_exists([ahead, kv.Get(queue.key_of_chosen(name))._wire])
+        return await self._if_claim_exists([ahead])
 
     async def _watch_key(self, revision: int) -> None:
         while not self.loss():
             try:
                 await self._watches.changed([(self.key, b"")], revision)
                 # Without a read, the transaction would be serializable.
-                revision = (await self._if_there([kv.Get(self.key)._wire])).header.revision
+                revision = (await self._if_claim_exists([kv.Get(self.key)._wire])).header.revision
             except TenureError:
                 await asyncio.sleep(PAUSE)
 
@@ -165,7 +168,7 @@ class Claim(Hold):
         """Tells the waiters before the candidate to queue again, so that tokens still increase from holder to holder."""
         name, told = self.request.name, 0
         while True:
-            response = await self._if_there([etcd.RequestOp(request_range=queue.by_age(name, "ASCEND", 0))])
+            response = await self._if_claim_exists([etcd.RequestOp(request_range=queue.by_age(name, "ASCEND", 0))])
             claims = response.responses[0].response_range.kvs
             waiting = [c for c in claims if c.create_revision > self.token and queue.is_in_queue(name, c)]
             chosen = next((claim.create_revision for claim in waiting if claim.value == value), 0)
@@ -193,7 +196,7 @@ class Claim(Hold):
     def _guarded(self, steps: Sequence[etcd.RequestOp]) -> etcd.TxnRequest:
         return etcd.TxnRequest(compare=[kv.Compare.create_revision(self.key, "==", self.token)._wire], success=steps)
 
-    async def _if_there(self, steps: Sequence[etcd.RequestOp]) -> etcd.TxnResponse:
+    async def _if_claim_exists(self, steps: Sequence[etcd.RequestOp]) -> etcd.TxnResponse:
         response = await self._send(self._guarded(steps))
         if not response.succeeded:
             raise self._gone()
@@ -203,7 +206,7 @@ class Claim(Hold):
         """Runs a transaction only if this claim still exists."""
         steps = [etcd.RequestOp(request_txn=request)]
         if kv.only_reads(request):
-            response = await self._if_there(steps)
+            response = await self._if_claim_exists(steps)
         elif not (response := await self._cluster.write(self._guarded(steps), with_id=with_id)).succeeded:
             raise self._gone()
         return kv.result(response.responses[0].response_txn, response.header.revision)
@@ -220,10 +223,10 @@ class Claim(Hold):
                 await member.prepare(member.calls)
                 attempts.append(self._cluster.runner.try_later(member.call(TXN, request, etcd.TxnResponse)))
                 response = await outcome(attempts[-1])
-            check_cluster(member, response.header.cluster_id, self.lease.terms.cluster_id)
+            check_cluster(member, response.header.cluster_id, self.lease.params.cluster_id)
             return response
 
-        return await self._cluster.ask(attempt, self._cluster.for_leases, min(HEAD_START, self.ttl / 10))
+        return await self._cluster.ask(attempt, self._cluster.for_leases, min(HEDGE_DELAY, self.ttl / 10))
 
     async def entered(self) -> None:
         """Waits until `enter` has ended. A deletion that overtakes it would find nothing."""

@@ -9,7 +9,7 @@ from .. import _arguments as arguments
 from .. import _kv as kv
 from .._arguments import Text
 from .._net.cluster import TXN, Cluster
-from .._net.watch_stream import Span
+from .._net.watch_stream import KeyRange
 from .._watch import Watches
 from .._wire import etcd
 from ..errors import InvalidArgument, Unavailable
@@ -53,8 +53,8 @@ def is_in_queue(name: bytes, claim: etcd.KeyValue) -> bool:
     return b"/" not in rest and b"\0" not in rest and not (claim.lease == 0 and claim.value.isdigit())
 
 
-def below(name: bytes) -> Span:
-    return arguments.span(name + b"/", prefix=True)
+def below(name: bytes) -> KeyRange:
+    return arguments.key_range(name + b"/", prefix=True)
 
 
 def by_age(name: bytes, order: str, limit: int, before: int = 1) -> etcd.RangeRequest:
@@ -73,7 +73,7 @@ def number(found: Sequence[etcd.KeyValue]) -> int:
     return int(found[0].value) if found and found[0].value.isdigit() and len(found[0].value) < 20 else 0
 
 
-def obstacles(request: Request, ahead: Sequence[etcd.KeyValue], permits: int) -> list[bytes]:
+def blockers(request: Request, ahead: Sequence[etcd.KeyValue], permits: int) -> list[bytes]:
     """The keys of which one must change before the request is granted. `ahead` has the latest claim first."""
     for claim in ahead:
         if request.is_exclusive or claim.value != request.value:

@@ -8,14 +8,14 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from .._runtime.clock import now
-from .._runtime.gate import Gate
+from .._runtime.limiter import Limiter
 from .._runtime.log import log
 from .._runtime.runner import Runner, Shared, Work
 from .._wire import etcd, leases
 from ..errors import InvalidArgument, LeaseNotFound, OutcomeUnknown, Refused, Unavailable
+from .hedge import PAUSE, HedgedCall, unanswered
+from .hedge_timing import COPY_INTERVAL
 from .member import M, Member
-from .pacing import COPY_INTERVAL
-from .race import PAUSE, Race, unanswered
 from .reasons import NotSent
 from .writes import Withdrawn, Write, ask_count, knows_count, unknown
 
@@ -24,13 +24,13 @@ T = TypeVar("T")
 TXN = "/etcdserverpb.KV/Txn"
 LEASE_ID_MAX = 2**63 - 1
 # How long a member has for an answer before the others are asked too.
-HEAD_START = 0.3
+HEDGE_DELAY = 0.3
 # A write without an ID cannot be repeated. So it only goes to a member that has answered within this time.
-TRUST = 1.0
+ANSWER_AGE_MAX = 1.0
 # More requests at once would only make each turn of the loop longer, and so delay the renewals.
 REQUESTS_MAX = 64
 # In a burst, this process itself delays the answers. Asking all members would multiply its work.
-BURST_HEAD_START = 2.0
+BURST_HEDGE_DELAY = 2.0
 
 
 class Cluster:
@@ -41,46 +41,48 @@ class Cluster:
         self.current = members[0]
         self.has_answered = False
         # Locks and leases do not wait behind a burst of reads and writes.
-        self.for_keys, self.for_leases = Gate(REQUESTS_MAX), Gate(REQUESTS_MAX)
+        self.for_keys, self.for_leases = Limiter(REQUESTS_MAX), Limiter(REQUESTS_MAX)
         self._trusted_until = 0.0
         # These two cost a member almost nothing, and precede other requests. So their copies are sent early.
-        self._reaching = Shared(runner, lambda: self.race(Member.read_local, HEAD_START, self.timeout, HEAD_START))
+        self._reaching = Shared(runner, lambda: self.hedge(Member.read_local, HEDGE_DELAY, self.timeout, HEDGE_DELAY))
         self._counting = Shared(
-            runner, lambda: Race(members, ask_count, HEAD_START).run(self.current, self.timeout, HEAD_START)
+            runner, lambda: HedgedCall(members, ask_count, HEDGE_DELAY).run(self.current, self.timeout, HEDGE_DELAY)
         )
-        self._probing = Shared(runner, lambda: self.race(_read_current, HEAD_START, self.timeout))
+        self._probing = Shared(runner, lambda: self.hedge(_read_current, HEDGE_DELAY, self.timeout))
 
-    async def race(
-        self, attempt: Callable[[Member], Work[T]], head_start: float, limit: float, interval: float = COPY_INTERVAL
+    async def hedge(
+        self, attempt: Callable[[Member], Work[T]], hedge_delay: float, limit: float, interval: float = COPY_INTERVAL
     ) -> T:
         """Asks the current member, and all others if it fails or is slow. Stays with the one that answers first."""
-        favourite = self.current
-        member, winner = await Race(self.members, attempt, head_start).run(favourite, limit, max(interval, head_start))
-        if member is not favourite or member is self.current:
+        preferred = self.current
+        member, winner = await HedgedCall(self.members, attempt, hedge_delay).run(
+            preferred, limit, max(interval, hedge_delay)
+        )
+        if member is not preferred or member is self.current:
             self._trust(member)
         return winner.result()
 
     def _trust(self, member: Member) -> None:
         if member is not self.current:
             log(logging.INFO, "moving from %s to %s", self.current.endpoint, member.endpoint)
-        self.current, self._trusted_until, self.has_answered = member, now() + TRUST, True
+        self.current, self._trusted_until, self.has_answered = member, now() + ANSWER_AGE_MAX, True
 
-    async def ask(self, attempt: Callable[[Member], Work[T]], gate: Gate, head_start: float = HEAD_START) -> T:
-        """A race that waits for its turn."""
-        return await self._in_turn(gate, lambda limit: self._race_in(gate, attempt, limit, head_start))
+    async def ask(self, attempt: Callable[[Member], Work[T]], limiter: Limiter, hedge_delay: float = HEDGE_DELAY) -> T:
+        """Like `hedge`, but waits for a permit of the limiter first."""
+        return await self._with_permit(limiter, lambda limit: self._hedge_in(limiter, attempt, limit, hedge_delay))
 
-    def _race_in(
-        self, gate: Gate, attempt: Callable[[Member], Work[T]], limit: float, head_start: float = HEAD_START
+    def _hedge_in(
+        self, limiter: Limiter, attempt: Callable[[Member], Work[T]], limit: float, hedge_delay: float = HEDGE_DELAY
     ) -> Work[T]:
-        if gate is self.for_keys and gate.is_full:
-            head_start = max(head_start, min(limit / 2, BURST_HEAD_START))
-        return self.race(attempt, head_start, limit)
+        if limiter is self.for_keys and limiter.is_full:
+            hedge_delay = max(hedge_delay, min(limit / 2, BURST_HEDGE_DELAY))
+        return self.hedge(attempt, hedge_delay, limit)
 
-    async def _in_turn(self, gate: Gate, work: Callable[[float], Work[T]]) -> T:
+    async def _with_permit(self, limiter: Limiter, work: Callable[[float], Work[T]]) -> T:
         """The wait counts towards the timeout only while the requests ahead get no answers."""
         began = now()
-        async with gate:
-            waited = now() - max(began, gate.answered_at)
+        async with limiter:
+            waited = now() - max(began, limiter.answered_at)
             if waited >= max(self.timeout, PAUSE):
                 raise self._unanswered()
             has_answer = True
@@ -91,17 +93,17 @@ class Cluster:
                 raise
             finally:
                 if has_answer:
-                    gate.answered_at = now()
+                    limiter.answered_at = now()
 
     def _unanswered(self) -> Unavailable:
         return unanswered(self.timeout, ", ".join(member.endpoint for member in self.members))
 
-    async def call(self, method: str, request: Message, kind: type[M], gate: Gate | None = None) -> M:
+    async def call(self, method: str, request: Message, kind: type[M], limiter: Limiter | None = None) -> M:
         """Sends a request that is safe to repeat."""
-        return await self.ask(lambda member: member.call(method, request, kind), gate or self.for_keys)
+        return await self.ask(lambda member: member.call(method, request, kind), limiter or self.for_keys)
 
-    async def read(self, request: etcd.RangeRequest, gate: Gate | None = None) -> etcd.RangeResponse:
-        return await self.call("/etcdserverpb.KV/Range", request, etcd.RangeResponse, gate)
+    async def read(self, request: etcd.RangeRequest, limiter: Limiter | None = None) -> etcd.RangeResponse:
+        return await self.call("/etcdserverpb.KV/Range", request, etcd.RangeResponse, limiter)
 
     async def reach(self) -> None:
         """Moves to a member that answers."""
@@ -128,7 +130,7 @@ class Cluster:
                 return answer[1]
             return await self._call_once(method, request, kind, end)
 
-        return await self._in_turn(self.for_keys, work)
+        return await self._with_permit(self.for_keys, work)
 
     async def grant(self, write: Write[M], *, with_id: bool) -> tuple[float, M]:
         """Sends a grant that its caller revokes after `Unavailable`. Returns when its time starts, and the response."""
@@ -139,16 +141,16 @@ class Cluster:
                 answer = await self._call_with_id(write, self.for_leases, end) if with_id else None
             except OutcomeUnknown as error:
                 raise Unavailable(str(error.__context__)) from None
-            return answer or await self.race(write.send, HEAD_START, _left(end))
+            return answer or await self.hedge(write.send, HEDGE_DELAY, _left(end))
 
-        return await self._in_turn(self.for_leases, work)
+        return await self._with_permit(self.for_leases, work)
 
-    async def _call_with_id(self, write: Write[M], gate: Gate, end: float) -> tuple[float, M] | None:
+    async def _call_with_id(self, write: Write[M], limiter: Limiter, end: float) -> tuple[float, M] | None:
         """Returns None if the endpoint does not support IDs. The write is then not applied."""
         while (count := await self._receipt_count(end)) is not None:
             write.identify(count)
             try:
-                return await self._race_in(gate, write.send_with_id, _left(end))
+                return await self._hedge_in(limiter, write.send_with_id, _left(end))
             except Withdrawn:
                 self._trusted_until = 0
                 if now() > end:
@@ -175,7 +177,7 @@ class Cluster:
     async def _call_once(self, method: str, request: Message, kind: type[M], end: float) -> M:
         while True:
             try:
-                if now() > self._trusted_until or not self.current.calls.was_heard(now() - TRUST):
+                if now() > self._trusted_until or not self.current.calls.was_heard(now() - ANSWER_AGE_MAX):
                     await self.probe()
             except Unavailable:
                 # The probe may have begun long before this write.

@@ -18,9 +18,9 @@ from .tls import Credentials, Tls
 
 DEFAULT = "127.0.0.1:2379"
 # How long one address has before the next is tried too.
-HEAD_START = 0.25
+HEDGE_DELAY = 0.25
 # How long a name server has before the addresses of its last answer are used.
-LOOKUP_PATIENCE = 0.5
+LOOKUP_TIMEOUT = 0.5
 
 # Family, protocol and address.
 _Address = tuple[int, int, Any]
@@ -70,11 +70,11 @@ class Endpoint:
         ways = [partial(self._connect_to, self._host, self._port, None)]
         if proxy := self._proxy:
             ways.append(partial(self._connect_to, proxy.host, proxy.port, proxy))
-        return await fastest(ways, HEAD_START)
+        return await fastest(ways, HEDGE_DELAY)
 
     async def _connect_to(self, name: str, port: int, proxy: Proxy | None) -> Connection:
         addresses = await self._resolve(name, port)
-        return await fastest([partial(self._open, address, proxy) for address in addresses], HEAD_START)
+        return await fastest([partial(self._open, address, proxy) for address in addresses], HEDGE_DELAY)
 
     async def _resolve(self, name: str, port: int) -> list[_Address]:
         def look_up(flags: int = 0) -> list[_Address]:
@@ -85,7 +85,7 @@ class Endpoint:
         with contextlib.suppress(OSError):
             return look_up(socket.AI_NUMERICHOST)
         try:
-            async with asyncio.timeout(LOOKUP_PATIENCE if name in self._last_addresses else None):
+            async with asyncio.timeout(LOOKUP_TIMEOUT if name in self._last_addresses else None):
                 return await in_thread(look_up)
         except OSError as error:
             is_outage = isinstance(error, TimeoutError) or error.errno == socket.EAI_AGAIN
@@ -118,9 +118,9 @@ class Endpoint:
 
 
 async def fastest(
-    ways: Sequence[Callable[[], Work[Connection]]], head_start: float, *, stops_at_error: bool = False
+    ways: Sequence[Callable[[], Work[Connection]]], hedge_delay: float, *, stops_at_error: bool = False
 ) -> Connection:
-    """Tries each way when the one before has failed or had its head start. Raises the error of the earliest way."""
+    """Tries each way when the one before has failed or had its hedge delay. Raises the error of the earliest way."""
     tasks: list[asyncio.Task[Connection]] = []
     winner = None
     try:
@@ -128,7 +128,7 @@ async def fastest(
             if has_more := len(tasks) < len(ways):
                 tasks.append(asyncio.create_task(ways[len(tasks)]()))
             running = [task for task in tasks if not task.done()]
-            await asyncio.wait(running, timeout=head_start if has_more else None, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(running, timeout=hedge_delay if has_more else None, return_when=asyncio.FIRST_COMPLETED)
             done = [task for task in tasks if task.done()]
             if winner := next((task for task in done if not task.exception()), None):
                 return winner.result()

@@ -181,7 +181,7 @@ class Connection(asyncio.Protocol):
             if self.is_draining:
                 self.drain()
 
-    def nudge(self) -> None:
+    def probe(self) -> None:
         """Asks for a sign of life. Empty settings must be acknowledged. etcd would disconnect after a few pings."""
         if not self.is_closed:
             self._h2.update_settings({})

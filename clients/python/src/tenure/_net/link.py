@@ -11,7 +11,7 @@ from .http2 import Code, Connection, Status
 from .reasons import NotSent
 
 # How long a connection has for a sign of life before a new one is tried.
-PATIENCE = 0.25
+PROBE_TIMEOUT = 0.25
 # An attempt to connect can hang at an address that is out of date. So another starts after each interval.
 DIAL_INTERVAL, DIAL_COUNT = 1.0, 10
 
@@ -33,14 +33,14 @@ class Link:
         connection = self._usable()
         return connection is not None and connection.heard_at > since
 
-    def doubt(self) -> None:
+    def suspect(self) -> None:
         """An answer is overdue. Gives up connections that stay silent although a new one works."""
         if any(connection.calls for connection in self._connections):
             self._examining.start()
 
     def replace(self) -> None:
         """The member cannot serve calls. Later ones use a new connection."""
-        if now() > self._dialled_at + PATIENCE:
+        if now() > self._dialled_at + PROBE_TIMEOUT:
             for connection in self._connections:
                 connection.drain()
 
@@ -67,8 +67,8 @@ class Link:
     async def _examine(self) -> None:
         since, suspects = now(), [connection for connection in self._connections if not connection.is_closed]
         for connection in suspects:
-            connection.nudge()
-        await asyncio.sleep(PATIENCE)
+            connection.probe()
+        await asyncio.sleep(PROBE_TIMEOUT)
         if all(connection.heard_at > since for connection in suspects):
             return
         await self._dialling.result()

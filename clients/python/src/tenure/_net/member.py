@@ -1,4 +1,4 @@
-"""One member: the login, calls and streams."""
+"""Sends calls and opens streams to one member of the cluster, and logs in there when necessary."""
 
 import asyncio
 import math
@@ -11,7 +11,7 @@ from .. import errors
 from .._runtime.clock import now
 from .._runtime.runner import Runner, Shared, fulfil
 from .._wire import etcd
-from . import pacing
+from . import hedge_timing
 from .endpoint import Endpoint
 from .http2 import Call, Code, Connection, Headers, Status
 from .link import Link
@@ -55,7 +55,7 @@ class Member:
 
     async def _authenticate(self) -> etcd.AuthenticateResponse:
         """All calls wait for the same login, so it sends its own copies. The first attempt that ends decides."""
-        pacing.requests.set(None)
+        hedge_timing.requests.set(None)
         user, password = self._login or ("", "")
         method, request = "/etcdserverpb.Auth/Authenticate", etcd.AuthenticateRequest(name=user, password=password)
 
@@ -63,7 +63,7 @@ class Member:
             return await self._send((await self.calls.connection(), ()), method, request, etcd.AuthenticateResponse)
 
         await self.calls.connection()
-        attempts, rounds = [self.runner.try_later(attempt())], pacing.rounds(pacing.COPY_INTERVAL)
+        attempts, rounds = [self.runner.try_later(attempt())], hedge_timing.rounds(hedge_timing.COPY_INTERVAL)
         try:
             while True:
                 pause, count = next(rounds)
@@ -117,7 +117,7 @@ class Member:
         timeout = b"%dm" % min(self._timeout * 1000, 99_999_999)
         connection.start(call, method, (*metadata, *receipts, (b"grpc-timeout", timeout)))
         call.send(request.SerializeToString(), last=True)
-        pacing.note_request(call)
+        hedge_timing.note_request(call)
         if not isinstance(result := await done, bytes):
             raise result
         if receipts:
@@ -171,7 +171,7 @@ class Stream(Generic[M]):
 
     async def answered(self) -> None:
         """Waits for the first response, and leaves it for `listen`."""
-        pacing.note_request(self.call)
+        hedge_timing.note_request(self.call)
         await self._has_early.wait()
         if isinstance(self._early[0], errors.TenureError):
             raise self._early[0]
@@ -182,13 +182,13 @@ class Stream(Generic[M]):
         while self._early:
             receive(self._early.pop(0))
 
-    def is_silent(self, expected_since: float, patience: float) -> bool:
+    def is_silent(self, expected_since: float, response_timeout: float) -> bool:
         """Whether a response is overdue, and is not waiting behind other bytes on a slow link. Call it regularly."""
         since = max(expected_since, self.call.heard_at)
-        if self.connection.echoed_at < since + patience / 2 <= now():
-            self.connection.nudge()
+        if self.connection.echoed_at < since + response_timeout / 2 <= now():
+            self.connection.probe()
             return False
-        return now() >= since + patience
+        return now() >= since + response_timeout
 
     def send(self, request: Message, *, last: bool = False) -> None:
         self.call.send(request.SerializeToString(), last=last)

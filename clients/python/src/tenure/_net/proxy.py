@@ -1,4 +1,6 @@
-"""The HTTP proxy that the environment names. It is only a second way to a member, because most are meant for the web."""
+"""Connects through the HTTP proxy that environment variables name. The client tries a direct connection first,
+because most such proxies are meant only for web traffic.
+"""
 
 import asyncio
 import base64

@@ -8,7 +8,7 @@ from google.protobuf.message import Message
 
 from .._runtime.clock import now
 from .._runtime.runner import Shared
-from .cluster import HEAD_START, Cluster
+from .cluster import HEDGE_DELAY, Cluster
 from .http2 import Headers
 from .member import M, Member, Stream
 
@@ -19,7 +19,7 @@ SILENCE_MAX = 2.0
 # After this time without a message, a stream is checked. Behind a gRPC proxy, it can be dead on a connection that works.
 QUIET_MAX = 5.0
 # How long a stream has for a response that every server sends at once.
-PATIENCE = 2.0
+RESPONSE_TIMEOUT = 2.0
 
 
 class Supervisor:
@@ -47,7 +47,7 @@ class Supervisor:
             return stream
 
         try:
-            streams.remove(winner := await self.cluster.race(attempt, HEAD_START, self.cluster.timeout, HEAD_START))
+            streams.remove(winner := await self.cluster.hedge(attempt, HEDGE_DELAY, self.cluster.timeout, HEDGE_DELAY))
             return winner
         finally:
             for stream in streams:
@@ -72,5 +72,5 @@ class Supervisor:
                     del self._ticks[stream]
                     continue
                 if now() > stream.connection.heard_at + SILENCE_MAX:
-                    stream.member.calls.doubt()
+                    stream.member.calls.suspect()
                 tick()

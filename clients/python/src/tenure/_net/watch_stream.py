@@ -10,7 +10,7 @@ from ..errors import Compacted, TenureError, Unavailable
 from .http2 import Code, Status
 from .member import Stream
 from .reasons import StaleLogin
-from .supervisor import PATIENCE, QUIET_MAX
+from .supervisor import QUIET_MAX, RESPONSE_TIMEOUT
 
 # How often quiet watches ask how far they have got. Otherwise, they could not resume after a compaction.
 PROGRESS_INTERVAL = 1.0
@@ -20,16 +20,16 @@ PING_AFTER = 1.0
 _PING = etcd.WatchCreateRequest(key=b"ping", range_end=b"ping")
 FIRST_PING = etcd.WatchRequest(create_request=_PING)
 
-Span = tuple[bytes, bytes]
+KeyRange = tuple[bytes, bytes]
 _Receiver = Callable[[etcd.WatchResponse | TenureError], None]
 
 
 class WatchStream:
     """A stream with the receivers of its watches. Each gets responses, and at last an error."""
 
-    def __init__(self, stream: Stream[etcd.WatchResponse], patience: float, *, has_pinged: bool) -> None:
+    def __init__(self, stream: Stream[etcd.WatchResponse], response_timeout: float, *, has_pinged: bool) -> None:
         self.stream = stream
-        self.patience = patience
+        self.response_timeout = response_timeout
         self.has_gone_silent = False
         # Otherwise, it closes soon after its last watch.
         self.stays_open = False
@@ -46,7 +46,7 @@ class WatchStream:
         self._own_ids: dict[int, int] = {}
         self._used_at = self._asked_at = self._unconfirmed_since = now()
         # When the first progress request was sent that needs a ping if no message follows.
-        self._doubted_at: float | None = None
+        self._suspected_at: float | None = None
         self._reports_progress = False
         self._ping_id = 0
         if has_pinged:
@@ -54,7 +54,7 @@ class WatchStream:
             self._unconfirmed.append(self._ping_id)
         stream.listen(self._receive)
 
-    def add(self, span: Span, start: int, receiver: _Receiver, *, wants_progress: bool) -> int:
+    def add(self, key_range: KeyRange, start: int, receiver: _Receiver, *, wants_progress: bool) -> int:
         watch_id = next(self._ids)
         if not self.stream.is_open:
             receiver(Unavailable("the stream was closed"))
@@ -62,7 +62,9 @@ class WatchStream:
         self._receivers[watch_id], self._reports_progress = receiver, False
         if wants_progress:
             self._want_progress.add(watch_id)
-        request = etcd.WatchCreateRequest(key=span[0], range_end=span[1], start_revision=start, watch_id=watch_id)
+        request = etcd.WatchCreateRequest(
+            key=key_range[0], range_end=key_range[1], start_revision=start, watch_id=watch_id
+        )
         self._unsent[watch_id] = request
         self._send_unsent()
         return watch_id
@@ -90,16 +92,16 @@ class WatchStream:
 
     def demand_progress(self, since: float) -> None:
         """Asks for the progress, and for any message if none has arrived since this time."""
-        self._doubt()
+        self._suspect()
         if not self._reports_progress and self.stream.call.heard_at < since:
             self._ping()
 
-    def _doubt(self) -> None:
-        self._doubted_at = self._doubted_at or now()
+    def _suspect(self) -> None:
+        self._suspected_at = self._suspected_at or now()
         self._request_progress()
 
     def _ping(self) -> None:
-        """It waits in line like a watch, so that its refusal is not taken for that of another."""
+        """It is queued like a watch, so that its refusal is not taken for that of another."""
         if not self._unconfirmed:
             self._ping_id = next(self._ids)
             self._unsent[self._ping_id] = _PING
@@ -112,19 +114,19 @@ class WatchStream:
     def tick(self) -> None:
         if not self._receivers and not self.stays_open and now() > self._used_at + PROGRESS_INTERVAL:
             self.stream.close()
-        elif self._unconfirmed and self.stream.is_silent(self._unconfirmed_since, self.patience):
+        elif self._unconfirmed and self.stream.is_silent(self._unconfirmed_since, self.response_timeout):
             self.has_gone_silent = True
             self.stream.close()
-        elif self._doubted_at:
-            if now() >= self._doubted_at + PING_AFTER:
+        elif self._suspected_at:
+            if now() >= self._suspected_at + PING_AFTER:
                 self._ping()
         elif not self._unconfirmed and now() >= self.stream.call.heard_at + QUIET_MAX:
-            self._doubt()
+            self._suspect()
         elif self._want_progress and now() > self._asked_at + PROGRESS_INTERVAL:
             self._request_progress()
 
     def _receive(self, response: etcd.WatchResponse | TenureError) -> None:
-        self._doubted_at = None
+        self._suspected_at = None
         if isinstance(response, TenureError):
             for watch_id in list(self._receivers):
                 self.remove(watch_id, response)
@@ -135,7 +137,7 @@ class WatchStream:
                 # It shows that the stream works, but not how far its watches have got.
                 targets, response = self._progress_targets(), etcd.WatchResponse()
             else:
-                self.patience = PATIENCE
+                self.response_timeout = RESPONSE_TIMEOUT
         elif response.watch_id == -1:
             targets, self._reports_progress = self._progress_targets(), True
         else:

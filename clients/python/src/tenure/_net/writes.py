@@ -12,8 +12,8 @@ from google.protobuf.message import Message
 
 from .._runtime.clock import now
 from ..errors import InvalidArgument, LoginFailed, OutcomeUnknown, Refused
+from .hedge import PAUSE
 from .member import M, Member
-from .race import PAUSE
 from .reasons import NotSent, StaleWriteId
 
 # For how long a count of receipts is good for new IDs.

@@ -225,11 +225,11 @@ class ConfigFeed(Feed[Config]):
             self._is_saved = await self._save(self._file, config._items)
         self._config = config
         self._publish(is_new=is_new, confirmed_at=sent_at)
-        spans = []
+        key_ranges = []
         for key, prefix in map(_keys, self._names):
-            spans += [arguments.span(key, prefix=False), arguments.span(prefix, prefix=True)]
-        with self._watching(spans, header.revision) as watches:
-            await first(*map(_until_changed, watches), self._keep_confirmed(spans[0][0], header, watches))
+            key_ranges += [arguments.key_range(key, prefix=False), arguments.key_range(prefix, prefix=True)]
+        with self._watching(key_ranges, header.revision) as watches:
+            await first(*map(_until_changed, watches), self._keep_confirmed(key_ranges[0][0], header, watches))
 
     async def _save(self, file: Path, items: Items) -> bool:
         try:

@@ -1,4 +1,6 @@
-"""Keeps a copy of something up to date, also after outages, restores and forks. Services and configuration use it."""
+"""Base classes that keep a list of instances or a configuration set up to date in memory, also after outages,
+restores and forks.
+"""
 
 import asyncio
 import contextlib
@@ -9,8 +11,8 @@ from typing import Any, Generic, Self, TypeVar
 from .. import aio
 from .._core import Core
 from .._handles import ClientBase
-from .._net.race import PAUSE
-from .._net.watch_stream import Span
+from .._net.hedge import PAUSE
+from .._net.watch_stream import KeyRange
 from .._runtime.clock import now
 from .._runtime.log import log
 from .._watch import PinnedWatches, Watch
@@ -116,8 +118,8 @@ class Feed(Generic[T]):
         self._wake()
 
     @contextlib.contextmanager
-    def _watching(self, spans: Sequence[Span], revision: int) -> Iterator[list[Watch]]:
-        watches = [Watch(self._watches, span, revision + 1) for span in spans]
+    def _watching(self, key_ranges: Sequence[KeyRange], revision: int) -> Iterator[list[Watch]]:
+        watches = [Watch(self._watches, key_range, revision + 1) for key_range in key_ranges]
         try:
             yield watches
         finally:

@@ -84,8 +84,10 @@ class Listing(Feed[list[Instance]]):
         leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix).open()
         try:
             header = await self.load()
-            spans = [arguments.span(prefix, prefix=True) for prefix in (self._prefix, self._maintenance_prefix)]
-            with self._watching(spans, header.revision) as watches:
+            key_ranges = [
+                arguments.key_range(prefix, prefix=True) for prefix in (self._prefix, self._maintenance_prefix)
+            ]
+            with self._watching(key_ranges, header.revision) as watches:
                 await first(
                     self._follow_keys(watches[0], self._note_instance),
                     self._follow_keys(watches[1], self._note_maintenance),

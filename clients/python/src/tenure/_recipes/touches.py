@@ -1,4 +1,6 @@
-"""Renews web sessions that are in use. It collects the touches of many requests, unless a session is about to expire."""
+"""Batches the renewals of web sessions. Each request of a visitor touches the session, which restarts its idle
+timeout. One renewal serves many touches, unless a session is about to expire.
+"""
 
 import asyncio
 

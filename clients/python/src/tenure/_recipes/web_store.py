@@ -1,4 +1,6 @@
-"""The one implementation of web sessions, behind the classes and the frameworks. It runs in the client's loop."""
+"""Creates, reads, changes and ends web sessions, for `tenure.web_sessions` and the adapters for Django and ASGI. It
+runs in the client's event loop.
+"""
 
 import contextlib
 import logging

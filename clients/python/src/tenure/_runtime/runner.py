@@ -127,7 +127,7 @@ class Runner:
             raise
         return job.result()
 
-    def insist(self, end: Undo[T], what: T) -> None:
+    def clean_up(self, end: Undo[T], what: T) -> None:
         """Waits for work that gives something up, and is safe to repeat. It goes on if the caller is interrupted."""
         try:
             if self.is_inside:
@@ -138,7 +138,7 @@ class Runner:
             self._repeat_after(error, end, what)
             raise
 
-    async def insist_async(self, end: Undo[T], what: T) -> None:
+    async def clean_up_async(self, end: Undo[T], what: T) -> None:
         try:
             await self.wait(end(what))
         except BaseException as error:

@@ -20,7 +20,7 @@ import java.util.concurrent.TimeUnit;
  * optionally a user, whose password is its name.
  */
 public final class Compat {
-    private static final long PATIENCE_S = 30;
+    private static final long TIMEOUT_S = 30;
 
     public static void main(String[] arguments) throws Exception {
         ClientBuilder builder = Client.builder().endpoints(arguments[0]);
@@ -67,13 +67,13 @@ public final class Compat {
         });
         CampaignResponse won = get(elections.campaign(name, lease(client), bytes("one")));
         expect("leader", get(elections.leader(name)).getKv().getValue(), bytes("one"));
-        expect("observed", leaders.poll(PATIENCE_S, TimeUnit.SECONDS), "one");
+        expect("observed", leaders.poll(TIMEOUT_S, TimeUnit.SECONDS), "one");
         get(elections.proclaim(won.getLeader(), bytes("one again")));
-        expect("observed", leaders.poll(PATIENCE_S, TimeUnit.SECONDS), "one again");
+        expect("observed", leaders.poll(TIMEOUT_S, TimeUnit.SECONDS), "one again");
         var next = elections.campaign(name, lease(client), bytes("two"));
         get(elections.resign(won.getLeader()));
         get(next);
-        expect("observed", leaders.poll(PATIENCE_S, TimeUnit.SECONDS), "two");
+        expect("observed", leaders.poll(TIMEOUT_S, TimeUnit.SECONDS), "two");
     }
 
     private static long lease(Client client) throws Exception {
@@ -85,7 +85,7 @@ public final class Compat {
     }
 
     private static <T> T get(CompletableFuture<T> answer) throws Exception {
-        return answer.get(PATIENCE_S, TimeUnit.SECONDS);
+        return answer.get(TIMEOUT_S, TimeUnit.SECONDS);
     }
 
     private static void expect(String what, Object found, Object wanted) {

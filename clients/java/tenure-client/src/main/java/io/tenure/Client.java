@@ -10,16 +10,16 @@ import io.tenure.etcd.TxnRequest;
 import io.tenure.internal.cache.CacheCalls;
 import io.tenure.internal.config.NamedSet;
 import io.tenure.internal.keys.KeyFeed;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.KeyView;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.keys.TxnBuilder;
 import io.tenure.internal.keys.Watches;
 import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.leases.LeaseCalls;
 import io.tenure.internal.leases.LeaseFeed;
-import io.tenure.internal.leases.LeaseOrder;
 import io.tenure.internal.leases.LeaseView;
 import io.tenure.internal.locks.LeaseHandle;
 import io.tenure.internal.locks.NamedElection;
@@ -45,7 +45,7 @@ import java.util.function.Consumer;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
-/** Checks the arguments of {@link Tenure}, and passes its calls to the loop. */
+/** Checks the arguments of {@link Tenure}, and passes its calls to the client's event loop. */
 final class Client implements Tenure {
     private final Core core;
     private final Loop loop;
@@ -55,7 +55,7 @@ final class Client implements Tenure {
     private final CacheCalls caches;
     private final WebStore webStore;
 
-    Client(Core core, LeaseOrder session) {
+    Client(Core core, GrantSpec session) {
         this.core = core;
         loop = core.loop;
         sessions = new Sessions(core, session);
@@ -76,52 +76,52 @@ final class Client implements Tenure {
 
     @Override
     public CompletableFuture<Lease> grantAsync(LeaseSpec spec) {
-        LeaseOrder order = heldOrder(spec);
-        return loop.submit(cancelled -> core.grants.grant(order).thenApply(this::handle), Client::discard);
+        GrantSpec grantSpec = heldGrantSpec(spec);
+        return loop.submit(cancelled -> core.grants.grant(grantSpec).thenApply(this::handle), Client::discard);
     }
 
     @Override
     public CompletableFuture<Lease> grantWhenFreeAsync(LeaseSpec spec, Duration timeout) {
-        Arguments.require(!order(spec).request.getResource().isEmpty(), "the lease has no resource to wait for; use grant");
+        Arguments.require(!grantSpec(spec).request.getResource().isEmpty(), "the lease has no resource to wait for; use grant");
         long nanos = Arguments.nanos("timeout", timeout);
-        LeaseOrder order = order(nanos == 0 ? spec : spec.queued());
-        return loop.submit(cancelled -> LeaseHandle.grantWhenFree(core, order, nanos, cancelled), Client::discard);
+        GrantSpec grantSpec = grantSpec(nanos == 0 ? spec : spec.queued());
+        return loop.submit(cancelled -> LeaseHandle.grantWhenFree(core, grantSpec, nanos, cancelled), Client::discard);
     }
 
     @Override
     public CompletableFuture<List<Lease>> grantAllAsync(List<LeaseSpec> specs) {
         checkBatch(Arguments.present("list", specs).size());
-        List<LeaseOrder> orders = specs.stream().map(Client::heldOrder).collect(Collectors.toList());
+        List<GrantSpec> grantSpecs = specs.stream().map(Client::heldGrantSpec).collect(Collectors.toList());
         return loop.submit(
-                cancelled -> core.grants.grant(orders).thenApply(all -> all.stream().map(this::handle).collect(Collectors.toList())),
+                cancelled -> core.grants.grant(grantSpecs).thenApply(all -> all.stream().map(this::handle).collect(Collectors.toList())),
                 leases -> leases.forEach(Client::discard));
     }
 
     @Override
     public CompletableFuture<LeaseInfo> grantDetachedAsync(LeaseSpec spec) {
-        LeaseOrder order = order(spec);
-        Arguments.require(!order.adapts(), "a detached lease cannot adapt its TTL");
-        boolean lacksSecret = order.request.getHolderOnly() && order.request.getSecret().isEmpty();
+        GrantSpec grantSpec = grantSpec(spec);
+        Arguments.require(!grantSpec.adapts(), "a detached lease cannot adapt its TTL");
+        boolean lacksSecret = grantSpec.request.getHolderOnly() && grantSpec.request.getSecret().isEmpty();
         Arguments.require(!lacksSecret, "nobody could renew this lease; pass a secret to holderOnly");
         return loop.submit(cancelled -> {
-            NewLease.Builder request = core.grants.withDefaults(order.request);
+            NewLease.Builder request = core.grants.withDefaults(grantSpec.request);
             return core.calls.grantDetached(request).whenComplete((answer, error) -> {
                 // The caller does not learn the ID, so nobody would free the resource.
                 if (error != null && Futures.unwrap(error) instanceof UnknownOutcomeException && request.getOnlyIfFree()) {
-                    core.releases.release(request.getId(), request.getSecret(), "the grant got no answer");
+                    core.revoker.release(request.getId(), request.getSecret(), "the grant got no answer");
                 }
             }).thenApply(answer -> new LeaseView(answer.response.getResults(0).getLease()));
-        }, unseen -> core.releases.release(unseen.id(), order.request.getSecret(), "the grant was cancelled"));
+        }, unseen -> core.revoker.release(unseen.id(), grantSpec.request.getSecret(), "the grant was cancelled"));
     }
 
-    private static LeaseOrder order(LeaseSpec spec) {
-        return Arguments.present("description of the lease", spec).order;
+    private static GrantSpec grantSpec(LeaseSpec spec) {
+        return Arguments.present("description of the lease", spec).grantSpec;
     }
 
-    private static LeaseOrder heldOrder(LeaseSpec spec) {
-        NewLease request = order(spec).request;
+    private static GrantSpec heldGrantSpec(LeaseSpec spec) {
+        NewLease request = grantSpec(spec).request;
         Arguments.require(request.getResource().isEmpty() || request.getOnlyIfFree(), "to wait for a resource, use grantWhenFree");
-        return order(spec);
+        return grantSpec(spec);
     }
 
     private static void checkBatch(int size) {
@@ -196,8 +196,8 @@ final class Client implements Tenure {
 
     @Override
     public CompletableFuture<List<KeyValue>> listAsync(String prefix) {
-        Span span = Span.prefix(Arguments.text("prefix", prefix));
-        return loop.submit(() -> core.store.load(span.range()).thenApply(found -> KeyView.listOf(found.getKvsList())));
+        KeyRange keyRange = KeyRange.prefix(Arguments.text("prefix", prefix));
+        return loop.submit(() -> core.store.load(keyRange.range()).thenApply(found -> KeyView.listOf(found.getKvsList())));
     }
 
     @Override
@@ -208,14 +208,14 @@ final class Client implements Tenure {
 
     @Override
     public CompletableFuture<Long> putAsync(String key, byte[] value, Duration ttl) {
-        NewLease request = LeaseSpec.ttl(ttl).key(key, value).order.request;
+        NewLease request = LeaseSpec.ttl(ttl).key(key, value).grantSpec.request;
         return loop.submit(() -> core.calls.grantDetached(core.grants.withDefaults(request))
                 .thenApply(answer -> answer.response.getHeader().getRevision()));
     }
 
     @Override
     public CompletableFuture<Boolean> deleteAsync(String key) {
-        TxnRequest delete = Ops.all(Ops.delete(Span.of(Arguments.key(key))));
+        TxnRequest delete = Ops.all(Ops.delete(KeyRange.of(Arguments.key(key))));
         return loop.submit(() -> core.store.commit(delete)
                 .thenApply(done -> done.getResponses(0).getResponseDeleteRange().getDeleted() > 0));
     }
@@ -227,12 +227,13 @@ final class Client implements Tenure {
 
     @Override
     public CompletableFuture<Watch> watchAsync(String prefix, long afterRevision, Consumer<? super KeyEvent> listener) {
-        Span span = Span.prefix(Arguments.text("prefix", prefix));
+        KeyRange keyRange = KeyRange.prefix(Arguments.text("prefix", prefix));
         Arguments.require(afterRevision >= 0, "the revision must not be negative, but is " + afterRevision);
         Arguments.present("listener", listener);
-        return loop.submit(cancelled -> core.store.revision(span).thenApply(now -> {
+        return loop.submit(cancelled -> core.store.revision(keyRange).thenApply(now -> {
             Arguments.require(afterRevision <= now.getRevision(), "the cluster has not reached revision " + afterRevision + " yet");
-            return KeyFeed.start(loop, watches, span, now.getClusterId(), afterRevision == 0 ? now.getRevision() : afterRevision, listener);
+            long revision = afterRevision == 0 ? now.getRevision() : afterRevision;
+            return KeyFeed.start(loop, watches, keyRange, now.getClusterId(), revision, listener);
         }), Watch::close);
     }
 

@@ -2,27 +2,27 @@ package io.tenure;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 
-import io.tenure.internal.leases.LeaseOrder;
+import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.v1.NewLease;
 import java.time.Duration;
 
 /** Describes a new lease. It is immutable: each method returns a changed copy. Times are rounded down to milliseconds. */
 public final class LeaseSpec {
-    final LeaseOrder order;
+    final GrantSpec grantSpec;
 
-    private LeaseSpec(LeaseOrder order) {
-        this.order = order;
+    private LeaseSpec(GrantSpec grantSpec) {
+        this.grantSpec = grantSpec;
     }
 
     /** Describes a lease that expires this long after its last renewal. The minimum is 100 ms. */
     public static LeaseSpec ttl(Duration ttl) {
-        return new LeaseSpec(LeaseOrder.of(NewLease.newBuilder().setTtlMs(Arguments.ttlMillis(ttl))));
+        return new LeaseSpec(GrantSpec.of(NewLease.newBuilder().setTtlMs(Arguments.ttlMillis(ttl))));
     }
 
     /** Describes a child without a TTL. It needs no renewals, and ends with its parent, which the same client must hold. */
     public static LeaseSpec childOf(Lease parent) {
-        return new LeaseSpec(LeaseOrder.of(NewLease.newBuilder())).parent(parent);
+        return new LeaseSpec(GrantSpec.of(NewLease.newBuilder())).parent(parent);
     }
 
     /** Sets the name that people see in the lease table, of up to 256 bytes. The default is that of the client. */
@@ -45,13 +45,13 @@ public final class LeaseSpec {
      * it until it is closed or has ended. {@link Lease#recover} returns the renewed lease.
      */
     public LeaseSpec grace(Duration grace) {
-        Arguments.require(order.request.getTtlMs() > 0, "a grace period needs a TTL; use LeaseSpec.ttl with parent");
+        Arguments.require(grantSpec.request.getTtlMs() > 0, "a grace period needs a TTL; use LeaseSpec.ttl with parent");
         return with(edit().setGraceMs(Arguments.nanos("grace period", grace) / MILLISECOND));
     }
 
     /** Ends the lease this long after its grant, even if it is renewed. */
     public LeaseSpec lifetime(Duration lifetime) {
-        Arguments.require(order.request.getTtlMs() > 0, "a lifetime needs a TTL; use LeaseSpec.ttl with parent");
+        Arguments.require(grantSpec.request.getTtlMs() > 0, "a lifetime needs a TTL; use LeaseSpec.ttl with parent");
         return with(edit().setLifetimeMs(Arguments.positiveNanos("lifetime", lifetime) / MILLISECOND));
     }
 
@@ -67,7 +67,7 @@ public final class LeaseSpec {
 
     /** Lets {@link Leases#grantDetached} queue for the resource if it is held, instead of failing. Call it after {@link #resource}. */
     public LeaseSpec queued() {
-        Arguments.require(!order.request.getResource().isEmpty(), "set the resource before queued()");
+        Arguments.require(!grantSpec.request.getResource().isEmpty(), "set the resource before queued()");
         return with(edit().setOnlyIfFree(false));
     }
 
@@ -99,11 +99,11 @@ public final class LeaseSpec {
 
     /** Lets the TTL follow the delays of renewals. The minimum should be three times the longest sudden delay that you expect. */
     public LeaseSpec adapt(Duration min, Duration max) {
-        Arguments.require(order.request.getTtlMs() > 0, "a child without a TTL cannot adapt it");
+        Arguments.require(grantSpec.request.getTtlMs() > 0, "a child without a TTL cannot adapt it");
         long shortest = Arguments.ttlMillis(min) * MILLISECOND;
         long longest = Arguments.ttlMillis(max) * MILLISECOND;
         Arguments.require(shortest <= longest, "the minimum TTL " + min + " is above the maximum " + max);
-        return new LeaseSpec(new LeaseOrder(order.request, shortest, longest));
+        return new LeaseSpec(new GrantSpec(grantSpec.request, shortest, longest));
     }
 
     /** Does not keep the lease in the table after it ends. Use it for many short leases, which would push out all others. */
@@ -112,10 +112,10 @@ public final class LeaseSpec {
     }
 
     private NewLease.Builder edit() {
-        return order.request.toBuilder();
+        return grantSpec.request.toBuilder();
     }
 
     private LeaseSpec with(NewLease.Builder request) {
-        return new LeaseSpec(order.with(request));
+        return new LeaseSpec(grantSpec.with(request));
     }
 }

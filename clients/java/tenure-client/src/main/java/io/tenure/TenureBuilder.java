@@ -3,7 +3,7 @@ package io.tenure;
 import static io.tenure.internal.runtime.Clock.SECOND;
 
 import io.tenure.internal.leases.Core;
-import io.tenure.internal.leases.LeaseOrder;
+import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.net.Cluster;
 import io.tenure.internal.net.Endpoint;
 import io.tenure.internal.net.Login;
@@ -116,7 +116,7 @@ public final class TenureBuilder {
         List<Endpoint> members = Endpoint.parseAll(endpoints.trim().isEmpty() ? System.getenv("TENURE_ENDPOINTS") : endpoints, tls);
         String name = holder == null ? Program.nameAtHost() : holder;
         Cluster cluster = new Cluster(new Loop(), members, new Login(user, password), requestTimeout);
-        LeaseOrder session = LeaseOrder.of(NewLease.newBuilder().setTtlMs(sessionTtlMillis).setReserved(reservesSessions));
+        GrantSpec session = GrantSpec.of(NewLease.newBuilder().setTtlMs(sessionTtlMillis).setReserved(reservesSessions));
         return new Client(new Core(cluster, name), session);
     }
 

@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.resultOf;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
@@ -52,7 +52,7 @@ class CallbacksTest extends ServerFixture {
         }
         held.interruptOnLoss();
         deleteClaims();
-        assertThatThrownBy(() -> Thread.sleep(PATIENCE.toMillis())).isInstanceOf(InterruptedException.class);
+        assertThatThrownBy(() -> Thread.sleep(TIMEOUT.toMillis())).isInstanceOf(InterruptedException.class);
     }
 
     @Test

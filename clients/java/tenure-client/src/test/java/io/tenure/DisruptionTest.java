@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMillis;
@@ -120,7 +120,7 @@ class DisruptionTest extends ServerFixture {
         private Lister() {}
 
         public static void main(String[] arguments) {
-            try (Tenure client = Tenure.builder().endpoints(arguments[0]).requestTimeout(PATIENCE).build()) {
+            try (Tenure client = Tenure.builder().endpoints(arguments[0]).requestTimeout(TIMEOUT).build()) {
                 System.out.println(client.list(arguments[1]).size() + " keys");
             }
         }

@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static java.nio.charset.StandardCharsets.US_ASCII;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -28,7 +28,7 @@ class ErrorPageTest {
     @SuppressWarnings("AddressSelection")
     void theMessageHasTheStatusButNotThePage() throws IOException {
         try (ServerSocket proxy = new ServerSocket(0, 0, InetAddress.getByName("127.0.0.1"));
-                Tenure client = Tenure.builder().endpoints("127.0.0.1:" + proxy.getLocalPort()).requestTimeout(PATIENCE).build()) {
+                Tenure client = Tenure.builder().endpoints("127.0.0.1:" + proxy.getLocalPort()).requestTimeout(TIMEOUT).build()) {
             Background.start(() -> serve(proxy));
             assertThatThrownBy(() -> client.get("key")).isInstanceOf(PermissionException.class)
                     .hasMessageContaining("HTTP status code 403").hasMessageNotContainingAny("html", "\n");

@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
@@ -72,7 +72,7 @@ class EtcdTest {
     }
 
     private static TenureBuilder settings(String address) {
-        return Tenure.builder().endpoints(address).sessionTtl(ofMinutes(30)).requestTimeout(PATIENCE);
+        return Tenure.builder().endpoints(address).sessionTtl(ofMinutes(30)).requestTimeout(TIMEOUT);
     }
 
     @AfterAll
@@ -91,7 +91,7 @@ class EtcdTest {
         Process proxy = new ProcessBuilder(System.getenv("ETCD_BIN"), "grpc-proxy", "start", "--endpoints=" + other.ping(),
                 "--listen-addr=" + address, "--advertise-client-url=" + address, "--data-dir=" + directory)
                 .redirectErrorStream(true).redirectOutput(directory.resolve("log").toFile()).start();
-        try (Tenure client = Tenure.builder().endpoints(address).requestTimeout(PATIENCE).build()) {
+        try (Tenure client = Tenure.builder().endpoints(address).requestTimeout(TIMEOUT).build()) {
             BlockingQueue<String> seen = new LinkedBlockingQueue<>();
             List<CompletableFuture<Watch>> watches = new ArrayList<>();
             for (int i = 0; i < 5; i++) {

@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMillis;
@@ -77,7 +77,7 @@ class NewJvmTest extends ServerFixture {
         }
 
         static void run(String endpoint) throws InterruptedException {
-            try (Tenure client = Tenure.builder().endpoints(endpoint).sessionTtl(LONG).requestTimeout(PATIENCE).build()) {
+            try (Tenure client = Tenure.builder().endpoints(endpoint).sessionTtl(LONG).requestTimeout(TIMEOUT).build()) {
                 client.lock("undeployment").acquire().close();
             }
         }
@@ -114,7 +114,7 @@ class NewJvmTest extends ServerFixture {
             for (int i = 0; i < poolSize; i++) {
                 ForkJoinPool.commonPool().execute(never::acquireUninterruptibly);
             }
-            Tenure client = Tenure.builder().endpoints(arguments[0]).sessionTtl(SHORT).requestTimeout(PATIENCE).build();
+            Tenure client = Tenure.builder().endpoints(arguments[0]).sessionTtl(SHORT).requestTimeout(TIMEOUT).build();
             Logger.getLogger("io.tenure").setFilter(entry -> {
                 never.acquireUninterruptibly();
                 return false;
@@ -141,7 +141,7 @@ class NewJvmTest extends ServerFixture {
             eventually(() -> assertThat(threadsBesides(before)).isEmpty());
             System.gc();
 
-            try (Tenure client = Tenure.builder().sessionTtl(LONG).requestTimeout(PATIENCE).build()) {
+            try (Tenure client = Tenure.builder().sessionTtl(LONG).requestTimeout(TIMEOUT).build()) {
                 CompletableFuture<?>[] locks = new CompletableFuture<?>[1000];
                 Arrays.setAll(locks, i -> client.lock("threads/" + i).acquireAsync().thenAccept(held -> held.onLost(loss -> {})));
                 resultOf(CompletableFuture.allOf(locks));

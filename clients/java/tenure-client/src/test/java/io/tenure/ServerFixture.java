@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMinutes;
@@ -70,7 +70,7 @@ abstract class ServerFixture {
     }
 
     TenureBuilder settings() {
-        return Tenure.builder().endpoints(proxy.endpoint()).holder(name).sessionTtl(LONG).requestTimeout(PATIENCE);
+        return Tenure.builder().endpoints(proxy.endpoint()).holder(name).sessionTtl(LONG).requestTimeout(TIMEOUT);
     }
 
     /** The client is closed after the test. */

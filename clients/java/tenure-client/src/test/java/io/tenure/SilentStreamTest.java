@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
@@ -88,7 +88,7 @@ class SilentStreamTest extends StreamFixture {
     @Test
     void aListOfServicesNoticesALateLease() throws Exception {
         try (Proxy cable = Proxy.to(server.endpoint()); Tenure owner = settings().endpoints(cable.endpoint()).build()) {
-            owner.services().register(Service.of(name, "127.0.0.1").ttl(SHORT).grace(LONG)).awaitListed(PATIENCE);
+            owner.services().register(Service.of(name, "127.0.0.1").ttl(SHORT).grace(LONG)).awaitListed(TIMEOUT);
             InstanceList list = tenure.services().follow(name);
             cable.down();
             eventually(() -> assertThat(list.healthy()).isEmpty());

@@ -24,7 +24,7 @@ import org.junit.jupiter.params.provider.CsvSource;
 
 /** Mutual TLS with files from OpenSSL, and the messages for wrong settings. */
 class TlsTest {
-    private static final Duration PATIENCE = Duration.ofMinutes(1);
+    private static final Duration TIMEOUT = Duration.ofMinutes(1);
 
     @TempDir
     static Path directory;
@@ -111,7 +111,7 @@ class TlsTest {
                 proxy.cut();
                 return data;
             });
-            await().atMost(PATIENCE).untilAsserted(() -> assertThatThrownBy(tenure::ping).hasMessageContaining("TLS negotiation);"));
+            await().atMost(TIMEOUT).untilAsserted(() -> assertThatThrownBy(tenure::ping).hasMessageContaining("TLS negotiation);"));
         }
     }
 
@@ -127,7 +127,7 @@ class TlsTest {
             assertFails(tenure, "client certificate");
             copy("ec.pem", "renewed.pem");
             copy("ec.key", "renewed.key");
-            await().atMost(PATIENCE).ignoreException(UnavailableException.class).untilAsserted(tenure::ping);
+            await().atMost(TIMEOUT).ignoreException(UnavailableException.class).untilAsserted(tenure::ping);
         }
     }
 
@@ -154,7 +154,7 @@ class TlsTest {
     private static void assertConnectsAgain(Tenure tenure) {
         long opened = tenure.metric(Metric.CONNECTIONS_OPENED);
         tenure.grant(LeaseSpec.ttl(Duration.ofSeconds(10)));
-        await().atMost(PATIENCE).until(() -> tenure.metric(Metric.CONNECTIONS_OPENED) > opened);
+        await().atMost(TIMEOUT).until(() -> tenure.metric(Metric.CONNECTIONS_OPENED) > opened);
     }
 
     private static void assertConnects(TenureBuilder builder) {
@@ -171,7 +171,7 @@ class TlsTest {
 
     /** On a busy machine, the first calls time out before the handshake fails. */
     private static void assertFails(Tenure tenure, String cause) {
-        await().atMost(PATIENCE).untilAsserted(
+        await().atMost(TIMEOUT).untilAsserted(
                 () -> assertThatThrownBy(tenure::ping).isInstanceOf(UnavailableException.class).hasMessageContaining(cause));
     }
 
@@ -181,7 +181,7 @@ class TlsTest {
     }
 
     private static TenureBuilder client(String cert, String key) {
-        return Tenure.builder().endpoints(server.endpoint()).requestTimeout(PATIENCE).trust(file("ca.pem")).identity(file(cert), file(key));
+        return Tenure.builder().endpoints(server.endpoint()).requestTimeout(TIMEOUT).trust(file("ca.pem")).identity(file(cert), file(key));
     }
 
     private static String copy(String from, String to) throws IOException {

@@ -1,6 +1,6 @@
 package io.tenure;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static org.assertj.core.api.Assertions.assertThat;
@@ -106,7 +106,7 @@ class TxnStreamsTest {
     }
 
     private Tenure client() {
-        return Tenure.builder().endpoints(proxy.endpoint()).sessionTtl(ServerFixture.LONG).requestTimeout(PATIENCE).build();
+        return Tenure.builder().endpoints(proxy.endpoint()).sessionTtl(ServerFixture.LONG).requestTimeout(TIMEOUT).build();
     }
 
     /** Returns a client that has created two claims on one stream. */

@@ -19,7 +19,7 @@ final class Round {
     private static final int NOBODY = -1;
     /** Holders could hardly overlap in an empty critical section. */
     private static final long WORK_NANOS = 10_000;
-    private static final Duration PATIENCE = Duration.ofMinutes(2);
+    private static final Duration TIMEOUT = Duration.ofMinutes(2);
 
     private final AtomicInteger holder = new AtomicInteger(NOBODY);
     private final AtomicInteger lastHolder = new AtomicInteger(NOBODY);
@@ -37,7 +37,7 @@ final class Round {
         long end = System.nanoTime() + time.toNanos();
         List<Future<Boolean>> tasks = IntStream.range(0, contenders.size()).mapToObj(id -> threads.submit(() -> compete(id, end))).toList();
         for (Future<Boolean> wasAlone : tasks) {
-            if (!wasAlone.get(time.plus(PATIENCE).toNanos(), NANOSECONDS)) {
+            if (!wasAlone.get(time.plus(TIMEOUT).toNanos(), NANOSECONDS)) {
                 throw new IllegalStateException("two threads held the lock at once");
             }
         }

@@ -17,7 +17,7 @@ enum Server {
     TENURE, ZOOKEEPER, REDIS;
 
     private static final String HOST = "127.0.0.1";
-    private static final Duration PATIENCE = Duration.ofMinutes(1);
+    private static final Duration TIMEOUT = Duration.ofMinutes(1);
 
     /** Returns the address as soon as the server listens. */
     String start(Path parent) {
@@ -31,7 +31,7 @@ enum Server {
             Process process = builder.start();
             long started = System.nanoTime();
             while (!listens(port)) {
-                if (process.waitFor(50, TimeUnit.MILLISECONDS) || System.nanoTime() - started > PATIENCE.toNanos()) {
+                if (process.waitFor(50, TimeUnit.MILLISECONDS) || System.nanoTime() - started > TIMEOUT.toNanos()) {
                     throw new IOException(Files.readString(log));
                 }
             }

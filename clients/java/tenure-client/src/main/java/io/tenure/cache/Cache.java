@@ -1,7 +1,6 @@
 package io.tenure.cache;
 
 import io.tenure.KeyValue;
-import io.tenure.internal.cache.CallerThread;
 import io.tenure.internal.runtime.Blocking;
 import java.time.Duration;
 import java.util.List;

@@ -1,7 +1,5 @@
 package io.tenure.cache;
 
-import io.tenure.internal.cache.FunctionCodec;
-import io.tenure.internal.cache.JsonCodec;
 import io.tenure.internal.runtime.Arguments;
 import java.io.IOException;
 import java.lang.reflect.Type;

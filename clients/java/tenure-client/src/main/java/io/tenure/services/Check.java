@@ -2,7 +2,6 @@ package io.tenure.services;
 
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.services.Addresses;
-import io.tenure.internal.services.CheckSpec;
 import io.tenure.internal.services.CommandProbe;
 import io.tenure.internal.services.HttpProbe;
 import io.tenure.internal.services.TcpProbe;
@@ -18,7 +17,7 @@ public interface Check {
     /** Calls the program, which may block. An exception is a failure. After the timeout, the call is interrupted. Calls never overlap. */
     static Check of(Callable<Health> callback) {
         Arguments.present("callback", callback);
-        return new CheckSpec((address, port, timeout) -> callback);
+        return new DefaultCheck((address, port, timeout) -> callback);
     }
 
     /**
@@ -27,24 +26,24 @@ public interface Check {
      * @param target a path such as {@code /health} on the instance, or a URL. A user and password in it are sent with basic authentication.
      */
     static Check http(String target) {
-        return new CheckSpec(new HttpProbe(target, null));
+        return new DefaultCheck(new HttpProbe(target, null));
     }
 
     /** Like {@link #http}, with TLS and the certificates of this context. */
     static Check https(String target, SSLContext tls) {
-        return new CheckSpec(new HttpProbe(target, Arguments.present("TLS context", tls)));
+        return new DefaultCheck(new HttpProbe(target, Arguments.present("TLS context", tls)));
     }
 
     /** Passes if the port of the instance accepts a connection. */
     static Check tcp() {
-        return new CheckSpec(TcpProbe::new);
+        return new DefaultCheck(TcpProbe::new);
     }
 
     /** Passes if this port accepts a connection. */
     static Check tcp(String host, int port) {
         Addresses.checkHost(host);
         Addresses.checkPort(port);
-        return new CheckSpec((ownAddress, ownPort, timeout) -> new TcpProbe(host, port, timeout));
+        return new DefaultCheck((ownAddress, ownPort, timeout) -> new TcpProbe(host, port, timeout));
     }
 
     /**
@@ -53,7 +52,7 @@ public interface Check {
      */
     static Check command(String... programAndArguments) {
         CommandProbe probe = new CommandProbe(programAndArguments);
-        return new CheckSpec((address, port, timeout) -> probe);
+        return new DefaultCheck((address, port, timeout) -> probe);
     }
 
     /** Sets the pause between two runs. The default is 10 s. */

@@ -1,14 +1,13 @@
 package io.tenure.services;
 
 import io.tenure.LeaseSpec;
-import io.tenure.internal.services.ServiceSpec;
 import java.time.Duration;
 
 /** Describes an instance to register. It is immutable: each method returns a changed copy. */
 public interface Service {
     /** The name has at most 120 bytes, and no slash. The address is the host name or IP address at which clients reach the instance. */
     static Service of(String name, String address) {
-        return new ServiceSpec(name, address);
+        return new DefaultService(name, address);
     }
 
     /** Sets the port at which clients reach the instance. */

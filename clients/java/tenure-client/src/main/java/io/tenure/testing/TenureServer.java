@@ -35,7 +35,7 @@ public final class TenureServer implements AutoCloseable {
             + " echo; done; kill -9 $!; wait; rm -rf \"$dir\"";
     private static final Pattern URL = Pattern.compile("\"url\":\"([^\"]+)\"");
     /** It is generous, because machines that run tests are often busy. */
-    private static final long PATIENCE_SECONDS = 60;
+    private static final long TIMEOUT_SECONDS = 60;
 
     private final Process supervisor;
     private final String endpoint;
@@ -155,7 +155,7 @@ public final class TenureServer implements AutoCloseable {
         boolean wasInterrupted = Thread.interrupted();
         try {
             process.getOutputStream().close();
-            return process.waitFor(PATIENCE_SECONDS, TimeUnit.SECONDS) ? process.exitValue() : process.destroyForcibly().waitFor();
+            return process.waitFor(TIMEOUT_SECONDS, TimeUnit.SECONDS) ? process.exitValue() : process.destroyForcibly().waitFor();
         } catch (IOException | InterruptedException e) {
             wasInterrupted |= e instanceof InterruptedException;
             throw new TenureException("cannot wait for the program tenure", e);
@@ -177,12 +177,12 @@ public final class TenureServer implements AutoCloseable {
 
     private static <T> T await(CompletableFuture<T> future) {
         try {
-            return future.get(PATIENCE_SECONDS, TimeUnit.SECONDS);
+            return future.get(TIMEOUT_SECONDS, TimeUnit.SECONDS);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
             throw new TenureException("interrupted while waiting for the program tenure", e);
         } catch (TimeoutException e) {
-            throw new TenureException("the program tenure has not answered within " + PATIENCE_SECONDS + " s", e);
+            throw new TenureException("the program tenure has not answered within " + TIMEOUT_SECONDS + " s", e);
         } catch (ExecutionException e) {
             throw Futures.unwrap(e);
         }

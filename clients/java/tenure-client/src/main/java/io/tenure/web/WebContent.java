@@ -1,8 +1,8 @@
 package io.tenure.web;
 
 import io.tenure.internal.runtime.Arguments;
-import io.tenure.internal.web.Json;
-import io.tenure.internal.web.Limits;
+import io.tenure.internal.webdata.Json;
+import io.tenure.internal.webdata.Limits;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.LinkedHashMap;

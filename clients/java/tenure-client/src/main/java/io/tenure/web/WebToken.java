@@ -1,7 +1,6 @@
 package io.tenure.web;
 
 import io.tenure.internal.runtime.Arguments;
-import io.tenure.internal.web.Token;
 import java.util.ArrayList;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
@@ -10,19 +9,19 @@ import org.jspecify.annotations.Nullable;
 public interface WebToken {
     /** Returns a new token. Only such a token can be given to a session, and only once. So visitors cannot choose their tokens. */
     static WebToken random() {
-        return Token.generate();
+        return DefaultWebToken.generate();
     }
 
     /** Reads the value of a cookie, without asking the cluster. Returns null if it is not a token. */
     static @Nullable WebToken tryParse(@Nullable String secret) {
-        return Token.read(secret);
+        return DefaultWebToken.read(secret);
     }
 
     /** Returns the valid tokens among the values of cookies with the same name. It returns at most four, because each can cause a read. */
     static List<WebToken> candidates(List<String> cookieValues) {
         List<WebToken> tokens = new ArrayList<>();
         for (String value : Arguments.present("list of cookies", cookieValues)) {
-            WebToken token = tokens.size() < Token.CANDIDATES_MAX ? tryParse(value) : null;
+            WebToken token = tokens.size() < DefaultWebToken.CANDIDATES_MAX ? tryParse(value) : null;
             if (token != null) {
                 tokens.add(token);
             }

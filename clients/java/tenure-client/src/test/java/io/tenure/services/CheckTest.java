@@ -1,7 +1,7 @@
 package io.tenure.services;
 
 import static io.tenure.support.Refusals.assertInvalid;
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.time.Duration.ofMillis;
@@ -114,13 +114,13 @@ class CheckTest extends SharedServer {
     }
 
     private Health firstResult(Service service, Check check) throws InterruptedException {
-        try (Registration registration = tenure.services().register(service.check(check.timeout(PATIENCE)))) {
+        try (Registration registration = tenure.services().register(service.check(check.timeout(TIMEOUT)))) {
             return healthOf(registration);
         }
     }
 
     private Health healthOf(Registration registration) throws InterruptedException {
-        registration.awaitListed(PATIENCE);
+        registration.awaitListed(TIMEOUT);
         return tenure.services().list("checked").stream().filter(found -> found.id().equals(registration.id())).findAny().get().health();
     }
 }

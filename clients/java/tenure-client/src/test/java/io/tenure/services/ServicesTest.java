@@ -1,7 +1,7 @@
 package io.tenure.services;
 
 import static io.tenure.support.Refusals.assertInvalid;
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofMinutes;
@@ -49,7 +49,7 @@ class ServicesTest extends SharedServer {
             assertThat(list.healthy()).isEmpty();
             server.run("service", "deregister", "web", "a");
             eventually(() -> assertThat(web.problem()).isInstanceOf(DeregisteredException.class));
-            assertThatThrownBy(() -> web.awaitListed(PATIENCE)).isInstanceOf(DeregisteredException.class);
+            assertThatThrownBy(() -> web.awaitListed(TIMEOUT)).isInstanceOf(DeregisteredException.class);
             eventually(() -> assertThat(list.all()).isEmpty());
         }
     }
@@ -65,7 +65,7 @@ class ServicesTest extends SharedServer {
             eventually(() -> assertThat(list.healthy()).extracting(Instance::endpoint).containsExactly("[::1]:9"));
             Files.delete(running);
             Waiting.resultOf(program);
-            old.awaitListed(PATIENCE);
+            old.awaitListed(TIMEOUT);
             assertThat(key("shared").text()).contains("8080", "\"stand_in\":true");
         }
     }
@@ -81,7 +81,7 @@ class ServicesTest extends SharedServer {
                 eventually(() -> assertThat(old.problem()).hasMessageContaining("another process"));
                 assertThat(key("twice").text()).contains("\"port\":2");
                 next.report(Health.critical("stopping"));
-                old.awaitListed(PATIENCE);
+                old.awaitListed(TIMEOUT);
                 assertThat(key("twice").text()).contains("8080");
             }
         }
@@ -90,7 +90,7 @@ class ServicesTest extends SharedServer {
     @Test
     void anInstanceIsRepairedUntilItsClientIsClosed() throws InterruptedException {
         Registration registration;
-        try (Tenure own = Tenure.builder().endpoints(server.endpoint()).requestTimeout(PATIENCE).build()) {
+        try (Tenure own = Tenure.builder().endpoints(server.endpoint()).requestTimeout(TIMEOUT).build()) {
             registration = listed(own, service("repaired"));
             tenure.delete("/services/repaired/a");
             eventually(() -> assertThat(tenure.services().list("repaired")).hasSize(1));
@@ -112,7 +112,7 @@ class ServicesTest extends SharedServer {
             assertThat(tenure.services().list("late")).isEqualTo(list.all());
             eventually(() -> assertThat(registration.problem()).isNotNull());
             proxy.restore();
-            registration.awaitListed(PATIENCE);
+            registration.awaitListed(TIMEOUT);
             awaitState(list, Instance.State.HEALTHY);
             assertThat(key("late").leaseId()).isEqualTo(lease);
         }
@@ -121,7 +121,7 @@ class ServicesTest extends SharedServer {
     @Test
     void aListLearnsWhatBecameLateDuringAnOutage() {
         try (Proxy proxy = Proxy.to(server.endpoint());
-                Tenure own = Tenure.builder().endpoints(proxy.endpoint()).requestTimeout(PATIENCE).build()) {
+                Tenure own = Tenure.builder().endpoints(proxy.endpoint()).requestTimeout(TIMEOUT).build()) {
             InstanceList list = own.services().follow("missed");
             proxy.down();
             tenure.grantDetached(LeaseSpec.ttl(ofMillis(100)).grace(ofMinutes(10)).key("/services/missed/a", "h:1"));
@@ -138,7 +138,7 @@ class ServicesTest extends SharedServer {
         try (Registration registration = listed(tenure, service("reports"))) {
             for (Health health : Arrays.asList(Health.warning("slow"), Health.passing("[warning] is text"), tooLong)) {
                 registration.report(health);
-                registration.awaitListed(PATIENCE);
+                registration.awaitListed(TIMEOUT);
                 assertThat(tenure.services().list("reports")).extracting(Instance::health).containsExactly(health);
             }
         }
@@ -183,7 +183,7 @@ class ServicesTest extends SharedServer {
     @Test
     void aCriticalInstanceLeavesAFullStore() throws InterruptedException {
         try (TenureServer small = TenureServer.start("--quota-backend-bytes", "2000000");
-                Tenure own = Tenure.builder().endpoints(small.endpoint()).requestTimeout(PATIENCE).build()) {
+                Tenure own = Tenure.builder().endpoints(small.endpoint()).requestTimeout(TIMEOUT).build()) {
             Registration web = listed(own, service("web"));
             eventually(() -> assertThatThrownBy(() -> own.put("ballast", new byte[500_000])).isInstanceOf(StoreFullException.class));
             web.report(Health.critical("broken"));
@@ -208,7 +208,7 @@ class ServicesTest extends SharedServer {
 
     private static Registration listed(Tenure client, Service service) throws InterruptedException {
         Registration registration = client.services().register(service);
-        registration.awaitListed(PATIENCE);
+        registration.awaitListed(TIMEOUT);
         return registration;
     }
 

@@ -1,6 +1,6 @@
 package io.tenure.support;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 
 import io.tenure.Tenure;
 import io.tenure.TenureBuilder;
@@ -29,7 +29,7 @@ public final class Auth {
 
     /** Configures a client of the limited user. */
     public static TenureBuilder user(TenureServer server) {
-        return Tenure.builder().endpoints(server.endpoint()).login(USER, PASSWORD).requestTimeout(PATIENCE);
+        return Tenure.builder().endpoints(server.endpoint()).login(USER, PASSWORD).requestTimeout(TIMEOUT);
     }
 
     /** Configures a client that may do everything. */

@@ -1,6 +1,6 @@
 package io.tenure.support;
 
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 
 import io.tenure.Tenure;
 import io.tenure.TenureBuilder;
@@ -31,6 +31,6 @@ public abstract class SharedServer {
     }
 
     protected static TenureBuilder builder(TenureServer target) {
-        return Tenure.builder().endpoints(target.endpoint()).requestTimeout(PATIENCE);
+        return Tenure.builder().endpoints(target.endpoint()).requestTimeout(TIMEOUT);
     }
 }

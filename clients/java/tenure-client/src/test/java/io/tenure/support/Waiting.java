@@ -15,14 +15,14 @@ import org.awaitility.core.ThrowingRunnable;
 
 /** Waits with a deadline that is long enough for a busy machine. */
 public final class Waiting {
-    public static final Duration PATIENCE = ofSeconds(60);
+    public static final Duration TIMEOUT = ofSeconds(60);
 
     private Waiting() {}
 
     /** Repeats an assertion on the calling thread until it holds. */
     public static void eventually(ThrowingRunnable assertion) {
         Awaitility.await().dontCatchUncaughtExceptions().pollInSameThread().pollDelay(Duration.ZERO).pollInterval(ofMillis(25))
-                .atMost(PATIENCE).untilAsserted(assertion);
+                .atMost(TIMEOUT).untilAsserted(assertion);
     }
 
     /** Returns the result, or throws the error without its wrapper. Unlike {@code get}, it never runs other tests on this thread. */
@@ -39,6 +39,6 @@ public final class Waiting {
 
     /** Removes the next element, as soon as there is one. */
     public static <T> T nextOf(BlockingQueue<T> queue) throws InterruptedException {
-        return requireNonNull(queue.poll(PATIENCE.toNanos(), NANOSECONDS), "nothing has arrived in time");
+        return requireNonNull(queue.poll(TIMEOUT.toNanos(), NANOSECONDS), "nothing has arrived in time");
     }
 }

@@ -1,7 +1,7 @@
 package io.tenure.web;
 
 import static io.tenure.support.Refusals.assertInvalid;
-import static io.tenure.support.Waiting.PATIENCE;
+import static io.tenure.support.Waiting.TIMEOUT;
 import static java.util.Collections.singletonMap;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
@@ -163,8 +163,8 @@ class WebSessionsTest extends SharedServer {
         WebSession idle = sessions.create(WebToken.random(), WebContent.anonymous().withIdle(Duration.ofSeconds(1)));
         WebToken busy = WebToken.random();
         tenure.webSessions(Duration.ofSeconds(1)).create(busy, WebContent.anonymous());
-        await().atMost(PATIENCE).until(() -> sessions.resume(Collections.singletonList(busy.secret())) == null);
-        await().atMost(PATIENCE).until(() -> sessions.get(idle.id()) == null);
+        await().atMost(TIMEOUT).until(() -> sessions.resume(Collections.singletonList(busy.secret())) == null);
+        await().atMost(TIMEOUT).until(() -> sessions.get(idle.id()) == null);
     }
 
     @Test
@@ -174,7 +174,7 @@ class WebSessionsTest extends SharedServer {
         long touchedAt;
         try (Tenure other = builder(server).build()) {
             closed = other.webSessions().create(WebToken.random(), WebContent.anonymous());
-            await().atMost(PATIENCE).until(() -> unusedFor(closed).getSeconds() >= 1);
+            await().atMost(TIMEOUT).until(() -> unusedFor(closed).getSeconds() >= 1);
             touchedAt = System.nanoTime();
             sessions.touch(timed);
             other.webSessions().touch(closed);
@@ -182,7 +182,7 @@ class WebSessionsTest extends SharedServer {
         // The server rounds to milliseconds.
         Predicate<WebSession> isRenewed = session -> unusedFor(session).minusMillis(2).toNanos() <= System.nanoTime() - touchedAt;
         assertThat(closed).matches(isRenewed);
-        await().atMost(PATIENCE).until(() -> timed, isRenewed);
+        await().atMost(TIMEOUT).until(() -> timed, isRenewed);
     }
 
     private Duration unusedFor(WebSession session) {

@@ -8,8 +8,8 @@ import io.tenure.InvalidArgumentException;
 import io.tenure.KeyValue;
 import io.tenure.cache.Cache;
 import io.tenure.cache.CacheOptions;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.KeyView;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
@@ -25,19 +25,19 @@ import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
-/** A mirror as the program sees it. It checks the arguments, and enters the loop only if the copy has no answer. */
+/** Implements the public {@link Cache} on a {@link Mirror}. Hits are answered on the caller's thread, and misses on the event loop. */
 final class CacheHandle implements Cache {
     private final Core core;
     private final Entries entries;
     private final Mirror mirror;
-    private final Map<ByteString, Fill> turns = new HashMap<>();
+    private final Map<ByteString, Fill> fills = new HashMap<>();
 
     private CacheHandle(Core core, Entries entries, Mirror mirror) {
         this.core = core;
         this.entries = entries;
         this.mirror = mirror;
         Futures.always(mirror.closed, () -> {
-            new ArrayList<>(turns.values()).forEach(fill -> fill.result.completeExceptionally(mirror.closedError()));
+            new ArrayList<>(fills.values()).forEach(fill -> fill.result.completeExceptionally(mirror.closedError()));
         });
     }
 
@@ -52,7 +52,7 @@ final class CacheHandle implements Cache {
 
     @Override
     public CompletableFuture<@Nullable KeyValue> getAsync(String key) {
-        return this.<@Nullable KeyValue>read(Span.of(inside(Arguments.key(key))), found -> {
+        return this.<@Nullable KeyValue>read(KeyRange.of(inside(Arguments.key(key))), found -> {
             io.tenure.etcd.KeyValue kv = Fill.filled(found);
             return kv == null ? null : new KeyView(kv);
         });
@@ -60,14 +60,14 @@ final class CacheHandle implements Cache {
 
     @Override
     public CompletableFuture<List<KeyValue>> listAsync(String prefix) {
-        return read(Span.prefix(inside(Arguments.text("prefix", prefix))),
+        return read(KeyRange.prefix(inside(Arguments.text("prefix", prefix))),
                 found -> found.stream().filter(kv -> !kv.getValue().equals(Fill.MARK)).map(KeyView::new).collect(Collectors.toList()));
     }
 
     /** The view may run on the loop. */
-    <T extends @Nullable Object> CompletableFuture<T> read(Span span, Function<List<io.tenure.etcd.KeyValue>, T> view) {
-        List<io.tenure.etcd.KeyValue> hit = mirror.peek(span);
-        return hit != null ? completedFuture(view.apply(hit)) : core.loop.submit(() -> mirror.read(span).thenApply(view));
+    <T extends @Nullable Object> CompletableFuture<T> read(KeyRange keyRange, Function<List<io.tenure.etcd.KeyValue>, T> view) {
+        List<io.tenure.etcd.KeyValue> hit = mirror.peek(keyRange);
+        return hit != null ? completedFuture(view.apply(hit)) : core.loop.submit(() -> mirror.read(keyRange).thenApply(view));
     }
 
     private ByteString inside(ByteString key) {
@@ -84,14 +84,14 @@ final class CacheHandle implements Cache {
         long ttlMillis = Arguments.ttlMillis(ttl);
         Arguments.present("loader", loader);
         Arguments.present("executor", executor);
-        List<io.tenure.etcd.KeyValue> hit = mirror.peek(Span.of(bytes));
+        List<io.tenure.etcd.KeyValue> hit = mirror.peek(KeyRange.of(bytes));
         if (hit != null && Fill.filled(hit) != null) {
             return completedFuture(hit.get(0).getValue().toByteArray());
         }
         return core.loop.submit(cancelled -> {
             Fill fill = new Fill(core, entries, mirror, bytes, ttlMillis, () -> load(loader, executor));
             Futures.always(cancelled, () -> fill.result.cancel(false));
-            fill.start(turns);
+            fill.start(fills);
             return fill.result;
         }, value -> {});
     }

@@ -9,7 +9,7 @@ import io.tenure.internal.runtime.Arguments;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
-/** Runs a codec for one caller on any thread but the loop, with this caller's class loader. Its errors name the key. */
+/** Runs a codec for one caller on any thread but the client's event loop, with this caller's class loader. Its errors name the key. */
 final class CodecCall<V> {
     private final Codec<V> codec;
     private final @Nullable ClassLoader loader = Thread.currentThread().getContextClassLoader();

@@ -13,8 +13,8 @@ import io.tenure.etcd.PutRequest;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.RequestOp;
 import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.LeaseCalls;
 import io.tenure.internal.runtime.Clock;
@@ -69,25 +69,25 @@ final class Entries {
         return core.calls.grantDetached(lease).thenCompose(granted -> write(put.getKey(), op, conditions).whenComplete((isDone, error) -> {
             boolean mayBeInUse = error == null ? isDone : Futures.unwrap(error) instanceof UnknownOutcomeException;
             if (!mayBeInUse) {
-                core.releases.release(id, "", "");
+                core.revoker.release(id, "", "");
             }
         }));
     }
 
     CompletableFuture<Boolean> remove(ByteString key, Compare condition) {
-        return write(key, Ops.delete(Span.of(key)), condition);
+        return write(key, Ops.delete(KeyRange.of(key)), condition);
     }
 
     private CompletableFuture<Boolean> write(ByteString key, RequestOp op, Compare... conditions) {
         // With this order, the response has the lease without the value. The cluster keeps it for repeats, so it should be small.
-        RequestOp readLease = Ops.read(Span.of(key).range().setKeysOnly(true).setSortTarget(RangeRequest.SortTarget.VALUE));
+        RequestOp readLease = Ops.read(KeyRange.of(key).range().setKeysOnly(true).setSortTarget(RangeRequest.SortTarget.VALUE));
         TxnRequest txn = Ops.all(readLease, op).toBuilder().addAllCompare(Arrays.asList(conditions)).build();
         // A failed condition also invalidates the key, because the caller may have taken it from a cache.
         return core.store.write(txn).whenComplete((done, error) -> mirrors.forEach(mirror -> mirror.invalidate(key))).thenApply(done -> {
             if (done.getSucceeded() && !op.getRequestPut().getIgnoreLease()) {
                 for (KeyValue old : Ops.found(done, 0)) {
                     if (old.getLease() != op.getRequestPut().getLease() && EntryLeases.belongsTo(key, old.getLease())) {
-                        core.releases.release(old.getLease(), "", "");
+                        core.revoker.release(old.getLease(), "", "");
                     }
                 }
             }

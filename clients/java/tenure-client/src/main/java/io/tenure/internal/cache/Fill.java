@@ -6,10 +6,10 @@ import io.tenure.etcd.Compare;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.ResponseHeader;
 import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
-import io.tenure.internal.leases.LeaseOrder;
+import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.v1.NewLease;
 import java.util.List;
@@ -20,15 +20,17 @@ import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
- * One call for a value that is computed once and then shared. The caller that fills a key first writes a mark to it, on a lease that ends
- * with this caller. The result replaces the mark only if the key has not changed since.
+ * Fills a missing key of a cache, so that only one caller in the cluster computes its value.
+ *
+ * <p>That caller first writes a placeholder, the mark, on a lease that expires if the caller crashes. Other callers see the mark and wait.
+ * The result replaces the mark only if the key has not changed since. So deleting the key also discards a result that is being computed.
  */
 final class Fill {
     /** The value of a key that is being filled, in all languages. */
     static final ByteString MARK = ByteString.copyFromUtf8("\0filling");
 
     /** Its TTL is how long others wait for a caller that has crashed. */
-    private static final LeaseOrder FILLER = LeaseOrder.of(NewLease.newBuilder().setTtlMs(5000).setForget(true));
+    private static final GrantSpec FILLER = GrantSpec.of(NewLease.newBuilder().setTtlMs(5000).setForget(true));
 
     /** Completing it from outside stops the call. */
     final CompletableFuture<byte[]> result = new CompletableFuture<>();
@@ -55,15 +57,15 @@ final class Fill {
     }
 
     /** The calls of one cache for the same key take turns, so that only one of them asks the cluster. */
-    void start(Map<ByteString, Fill> turns) {
-        then(mirror.read(Span.of(key)), found -> {
+    void start(Map<ByteString, Fill> fills) {
+        then(mirror.read(KeyRange.of(key)), found -> {
             KeyValue kv = filled(found);
-            Fill first = turns.get(key);
+            Fill first = fills.get(key);
             if (kv != null) {
                 result.complete(kv.getValue().toByteArray());
             } else if (first == null) {
-                turns.put(key, this);
-                Futures.always(result, () -> turns.remove(key));
+                fills.put(key, this);
+                Futures.always(result, () -> fills.remove(key));
                 attempt();
             } else {
                 first.result.whenCompleteAsync((value, error) -> {
@@ -71,7 +73,7 @@ final class Fill {
                     if (error instanceof UnavailableException) {
                         result.completeExceptionally(error);
                     } else {
-                        start(turns);
+                        start(fills);
                     }
                 }, core.loop);
             }
@@ -79,7 +81,7 @@ final class Fill {
     }
 
     private void attempt() {
-        then(core.store.read(Span.of(key).range()), response -> {
+        then(core.store.read(KeyRange.of(key).range()), response -> {
             KeyValue kv = filled(response.getKvsList());
             if (kv != null) {
                 mirror.invalidate(key);
@@ -93,7 +95,7 @@ final class Fill {
     /** It also ends after a while, so that the next read reports an outage. */
     private CompletableFuture<Void> change(ResponseHeader after) {
         CompletableFuture<Void> changed = core.loop.atMost(core.cluster.timeout, result);
-        core.watches.signal(Span.of(key), after.getClusterId(), after.getRevision(), event -> true, changed);
+        core.watches.signal(KeyRange.of(key), after.getClusterId(), after.getRevision(), event -> true, changed);
         return changed;
     }
 

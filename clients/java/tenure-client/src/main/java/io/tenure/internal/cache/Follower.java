@@ -8,7 +8,7 @@ import io.tenure.TenureException;
 import io.tenure.UnavailableException;
 import io.tenure.etcd.Event;
 import io.tenure.etcd.ResponseHeader;
-import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Watches;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Arguments;
@@ -27,7 +27,7 @@ final class Follower implements Watches.Listener {
     private static final long PROGRESS_PAUSE = 100 * MILLISECOND;
 
     private final Core core;
-    private final Span span;
+    private final KeyRange keyRange;
     private final Copy copy;
     private final Watches watches;
     private final CompletableFuture<Void> watching = new CompletableFuture<>();
@@ -44,9 +44,9 @@ final class Follower implements Watches.Listener {
     private int runningCheckCount;
     private boolean isClosed;
 
-    Follower(Core core, Span span, Copy copy) {
+    Follower(Core core, KeyRange keyRange, Copy copy) {
         this.core = core;
-        this.span = span;
+        this.keyRange = keyRange;
         this.copy = copy;
         watches = new Watches(core.cluster);
     }
@@ -97,7 +97,7 @@ final class Follower implements Watches.Listener {
                 loadedAt = sent;
                 askedAt = sent;
                 isLoading = false;
-                watches.add(span, clusterId, revision, this);
+                watches.add(keyRange, clusterId, revision, this);
                 announce();
             }
         });
@@ -125,7 +125,7 @@ final class Follower implements Watches.Listener {
     CompletableFuture<Void> refresh() {
         long before = revision;
         long sent = Clock.now();
-        return core.store.revision(span).thenCompose(newest -> {
+        return core.store.revision(keyRange).thenCompose(newest -> {
             if (newest.getClusterId() != clusterId || newest.getRevision() < before) {
                 reload();
             }
@@ -158,7 +158,7 @@ final class Follower implements Watches.Listener {
         });
         core.loop.unless(reached, core.cluster.timeout, () -> {
             reloadUnlessDelayed();
-            String subject = "the cache of " + Arguments.quote(span.key);
+            String subject = "the cache of " + Arguments.quote(keyRange.key);
             reached.completeExceptionally(new UnavailableException(subject + " cannot catch up; try again, or raise its maximum age"));
         });
         return reached;
@@ -209,7 +209,7 @@ final class Follower implements Watches.Listener {
 
     @Override
     public void failed(TenureException error) {
-        core.loop.log.info("the cache of " + Arguments.quote(span.key) + " reads its keys again: " + error.getMessage());
+        core.loop.log.info("the cache of " + Arguments.quote(keyRange.key) + " reads its keys again: " + error.getMessage());
         reload();
     }
 

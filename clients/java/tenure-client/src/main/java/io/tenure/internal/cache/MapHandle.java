@@ -13,9 +13,9 @@ import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.PutRequest;
 import io.tenure.etcd.RangeResponse;
 import io.tenure.internal.keys.KeyFeed;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.KeyView;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.keys.Watches;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Arguments;
@@ -29,7 +29,10 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
-/** A map as the program sees it. It checks and encodes the arguments before it enters the loop, and decodes results after it has left. */
+/**
+ * A map as the program sees it. It checks and encodes the arguments before it enters the client's event loop, and decodes results after it
+ * has left.
+ */
 class MapHandle<V> implements ExpiringMap<V> {
     private final Core core;
     private final Entries entries;
@@ -46,26 +49,26 @@ class MapHandle<V> implements ExpiringMap<V> {
     }
 
     /** The view may run on the loop. */
-    <T> CompletableFuture<T> read(Span key, Function<List<KeyValue>, T> view) {
+    <T> CompletableFuture<T> read(KeyRange key, Function<List<KeyValue>, T> view) {
         return core.loop.submit(() -> core.store.read(key.range()).thenApply(response -> view.apply(response.getKvsList())));
     }
 
     /** Decodes on the calling thread, so that concurrent callers do not queue for a thread of the client. */
     @Override
     public @Nullable V get(String key) {
-        List<KeyValue> found = Blocking.join(read(Span.of(fullKey(key)), Function.identity()));
+        List<KeyValue> found = Blocking.join(read(KeyRange.of(fullKey(key)), Function.identity()));
         return found.isEmpty() ? null : new CodecCall<>(codec).decode(new KeyView(found.get(0)));
     }
 
     @Override
     public CompletableFuture<@Nullable V> getAsync(String key) {
         CodecCall<V> call = new CodecCall<>(codec);
-        return read(Span.of(fullKey(key)), KeyView::listOf).thenApply(found -> found.isEmpty() ? null : call.decode(found.get(0)));
+        return read(KeyRange.of(fullKey(key)), KeyView::listOf).thenApply(found -> found.isEmpty() ? null : call.decode(found.get(0)));
     }
 
     @Override
     public CompletableFuture<Boolean> containsKeyAsync(String key) {
-        return read(Span.of(fullKey(key)), found -> !found.isEmpty());
+        return read(KeyRange.of(fullKey(key)), found -> !found.isEmpty());
     }
 
     @Override
@@ -127,13 +130,14 @@ class MapHandle<V> implements ExpiringMap<V> {
 
     @Override
     public CompletableFuture<Long> sizeAsync() {
-        return core.loop.submit(() -> core.store.read(Span.prefix(prefix).range().setCountOnly(true)).thenApply(RangeResponse::getCount));
+        return core.loop.submit(() -> core.store.read(KeyRange.prefix(prefix).range().setCountOnly(true))
+                .thenApply(RangeResponse::getCount));
     }
 
     @Override
     public CompletableFuture<Map<String, V>> entriesAsync() {
         CodecCall<V> call = new CodecCall<>(codec);
-        return core.loop.submit(() -> core.store.load(Span.prefix(prefix).range())).thenApply(found -> {
+        return core.loop.submit(() -> core.store.load(KeyRange.prefix(prefix).range())).thenApply(found -> {
             Map<String, V> all = new LinkedHashMap<>();
             KeyView.listOf(found.getKvsList()).forEach(kv -> all.put(shortKey(kv.key()), call.decode(kv)));
             return all;
@@ -144,9 +148,9 @@ class MapHandle<V> implements ExpiringMap<V> {
     public CompletableFuture<Watch> watchAsync(MapListener<? super V> listener) {
         Arguments.present("listener", listener);
         CodecCall<V> call = new CodecCall<>(codec);
-        Span span = Span.prefix(prefix);
-        return core.loop.submit(cancelled -> core.store.revision(span).thenApply(now -> KeyFeed.start(
-                core.loop, watches, span, now.getClusterId(), now.getRevision(),
+        KeyRange keyRange = KeyRange.prefix(prefix);
+        return core.loop.submit(cancelled -> core.store.revision(keyRange).thenApply(now -> KeyFeed.start(
+                core.loop, watches, keyRange, now.getClusterId(), now.getRevision(),
                 event -> listener.changed(shortKey(event.key()), event.isDeleted() ? null : call.decode(event)))), Watch::close);
     }
 
@@ -185,7 +189,7 @@ class MapHandle<V> implements ExpiringMap<V> {
         }
 
         @Override
-        <T> CompletableFuture<T> read(Span key, Function<List<KeyValue>, T> view) {
+        <T> CompletableFuture<T> read(KeyRange key, Function<List<KeyValue>, T> view) {
             return cache.read(key, view);
         }
 

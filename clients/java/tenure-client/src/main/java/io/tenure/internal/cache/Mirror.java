@@ -9,7 +9,7 @@ import io.tenure.StoreFullException;
 import io.tenure.cache.CacheOptions;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeResponse;
-import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
@@ -19,7 +19,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
-/** The mirror of a prefix. It answers reads from its copy if its options allow that, and otherwise asks the cluster. */
+/** The core of a cache of one prefix. It answers a read from its in-memory copy if that is fresh enough, and otherwise asks the cluster. */
 public final class Mirror {
     private static final long GRANT_PAUSE = 500 * MILLISECOND;
     private static final long REFRESH_PAUSE_MIN = 50 * MILLISECOND;
@@ -42,9 +42,9 @@ public final class Mirror {
         this.prefix = prefix;
         this.options = options;
         maxAge = options.isStrict() ? 0 : options.validity().toNanos();
-        Span span = Span.prefix(prefix);
-        copy = options.maxKeys() == 0 ? new WholeCopy(core, span) : new PartialCopy(core.store, span, options);
-        follower = new Follower(core, span, copy);
+        KeyRange keyRange = KeyRange.prefix(prefix);
+        copy = options.maxKeys() == 0 ? new WholeCopy(core, keyRange) : new PartialCopy(core.store, keyRange, options);
+        follower = new Follower(core, keyRange, copy);
     }
 
     public static CompletableFuture<Mirror> open(Core core, ByteString prefix, CacheOptions options) {
@@ -84,24 +84,24 @@ public final class Mirror {
         }
     }
 
-    /** Returns the keys of a span, or null if that needs {@link #read}. Any thread may call this. */
-    public @Nullable List<KeyValue> peek(Span span) {
-        List<KeyValue> found = isUsable() ? copy.peek(span) : null;
+    /** Returns the keys of a range, or null if that needs {@link #read}. Any thread may call this. */
+    public @Nullable List<KeyValue> peek(KeyRange keyRange) {
+        List<KeyValue> found = isUsable() ? copy.peek(keyRange) : null;
         // Closing empties the copy, so this check comes last.
         return closed.isDone() ? null : found;
     }
 
-    public CompletableFuture<List<KeyValue>> read(Span span) {
+    public CompletableFuture<List<KeyValue>> read(KeyRange keyRange) {
         if (closed.isDone() || isUsable()) {
-            return readCopy(span);
+            return readCopy(keyRange);
         } else if (options.isStrict()) {
-            return core.store.load(span.range()).thenApply(RangeResponse::getKvsList);
+            return core.store.load(keyRange.range()).thenApply(RangeResponse::getKvsList);
         }
-        return follower.refresh().thenCompose(done -> readCopy(span));
+        return follower.refresh().thenCompose(done -> readCopy(keyRange));
     }
 
-    private CompletableFuture<List<KeyValue>> readCopy(Span span) {
-        return closed.isDone() ? Futures.failed(closedError()) : copy.read(span);
+    private CompletableFuture<List<KeyValue>> readCopy(KeyRange keyRange) {
+        return closed.isDone() ? Futures.failed(closedError()) : copy.read(keyRange);
     }
 
     ClosedException closedError() {

@@ -5,7 +5,7 @@ import static java.util.Objects.requireNonNull;
 
 import com.google.protobuf.ByteString;
 import io.tenure.etcd.KeyValue;
-import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.leases.Core;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -14,13 +14,13 @@ import java.util.concurrent.CompletableFuture;
 public final class ObservedCopy {
     private static final long REFRESH_PAUSE = 5 * SECOND;
 
-    private final Span all;
+    private final KeyRange all;
     private final Copy copy;
     private final Follower follower;
 
     /** The observer runs whenever the keys may have changed, and after each regular refresh. */
     public ObservedCopy(Core core, ByteString prefix, Runnable observer) {
-        all = Span.prefix(prefix);
+        all = KeyRange.prefix(prefix);
         copy = new WholeCopy(core, all);
         follower = new Follower(core, all, copy);
         follower.observe(observer);

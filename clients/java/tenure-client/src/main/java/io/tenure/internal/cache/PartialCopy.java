@@ -6,7 +6,7 @@ import io.tenure.etcd.Event;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeResponse;
 import io.tenure.etcd.ResponseHeader;
-import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Store;
 import io.tenure.internal.runtime.Futures;
 import java.util.LinkedHashSet;
@@ -18,28 +18,30 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
-/** The single keys that were asked for recently. A change removes a key, even while it is being fetched. */
+/**
+ * The content of a cache with a size limit: only the keys that were read recently. A change evicts a key, even while it is being fetched.
+ */
 final class PartialCopy implements Copy {
     /** Limits the work of the loop for one eviction. */
     private static final int SECOND_CHANCES_MAX = 64;
 
     private final Store store;
-    private final Span all;
+    private final KeyRange all;
     private final CacheOptions limits;
     private final Map<ByteString, Slot> slots = new ConcurrentHashMap<>();
     /** The next one to evict comes first. A slot that was used goes to the end instead, so that hits need no lock. */
     private final Set<Slot> queue = new LinkedHashSet<>();
     private long bytes;
 
-    PartialCopy(Store store, Span all, CacheOptions limits) {
+    PartialCopy(Store store, KeyRange all, CacheOptions limits) {
         this.store = store;
         this.all = all;
         this.limits = limits;
     }
 
     @Override
-    public @Nullable List<KeyValue> peek(Span span) {
-        Slot slot = span.end.isEmpty() ? slots.get(span.key) : null;
+    public @Nullable List<KeyValue> peek(KeyRange keyRange) {
+        Slot slot = keyRange.end.isEmpty() ? slots.get(keyRange.key) : null;
         if (slot == null || !slot.found.isDone() || slot.found.isCompletedExceptionally()) {
             return null;
         }
@@ -55,20 +57,20 @@ final class PartialCopy implements Copy {
     }
 
     @Override
-    public CompletableFuture<List<KeyValue>> read(Span span) {
-        if (!span.end.isEmpty()) {
-            return store.load(span.range()).thenApply(RangeResponse::getKvsList);
+    public CompletableFuture<List<KeyValue>> read(KeyRange keyRange) {
+        if (!keyRange.end.isEmpty()) {
+            return store.load(keyRange.range()).thenApply(RangeResponse::getKvsList);
         }
-        Slot slot = slots.get(span.key);
-        return (slot == null ? fetch(span) : slot).found;
+        Slot slot = slots.get(keyRange.key);
+        return (slot == null ? fetch(keyRange) : slot).found;
     }
 
-    private Slot fetch(Span span) {
+    private Slot fetch(KeyRange keyRange) {
         shrink(limits.maxKeys() - 1);
-        Slot slot = new Slot(span.key);
+        Slot slot = new Slot(keyRange.key);
         slots.put(slot.key, slot);
         queue.add(slot);
-        Futures.when(store.read(span.range()), response -> {
+        Futures.when(store.read(keyRange.range()), response -> {
             long size = slot.key.size() + response.getKvsList().stream().mapToLong(kv -> kv.getValue().size()).sum();
             if (size > limits.maxBytes()) {
                 remove(slot);

@@ -4,8 +4,8 @@ import com.google.protobuf.ByteString;
 import io.tenure.UnavailableException;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.LeaseCalls;
-import io.tenure.internal.net.Doubt;
-import io.tenure.internal.net.Pace;
+import io.tenure.internal.net.CallTimeouts;
+import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
@@ -24,10 +24,11 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * One lease of a strict cache. While it lasts, the response to a write waits until the cache has confirmed the write.
+ * The lease that lets a strict cache answer from memory. A strict cache never returns an old value after a write was acknowledged: while it
+ * holds this lease, the cluster delays the response to each write until the cache has confirmed the write.
  *
- * <p>The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the copy has all changes that
- * came before it.
+ * <p>The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the cache has all changes that
+ * came before it. See "Strict caches" in docs/reference/clients.md.
  */
 final class StrictLease {
     private static final Rpc<ConfirmRequest, ConfirmResponse> CONFIRM =
@@ -47,7 +48,7 @@ final class StrictLease {
     private long offered;
     private long needed;
     private boolean isConfirming;
-    private boolean hasNews;
+    private boolean needsConfirm;
 
     private StrictLease(Core core, Follower follower, NewLease request, long clusterId) {
         this.core = core;
@@ -61,7 +62,7 @@ final class StrictLease {
     static CompletableFuture<StrictLease> grant(Core core, Follower follower, ByteString prefix, Duration ttl) {
         NewLease request = core.grants.withDefaults(NewLease.getDefaultInstance())
                 .setTtlMs(ttl.toMillis()).setCachePrefix(prefix).setHolderOnly(true).setSecret(LeaseCalls.newSecret()).build();
-        return core.calls.grant(Collections.singletonList(request), new Doubt()).thenApply(answer -> {
+        return core.calls.grant(Collections.singletonList(request), new PendingAttempts()).thenApply(answer -> {
             Result result = answer.response.getResults(0);
             Arguments.require(!result.getRefusal().getReason().equals("CACHES_NOT_ALLOWED"), "the prefix " + Arguments.quote(prefix)
                     + " does not allow strict caches; call allowCaches or run `tenure cache allow` with exactly this prefix");
@@ -122,7 +123,7 @@ final class StrictLease {
         if (follower.revision() >= needed && offered > deadline) {
             deadline = offered;
         }
-        hasNews = isConfirming;
+        needsConfirm = isConfirming;
         if (!isConfirming) {
             confirm();
         }
@@ -133,10 +134,10 @@ final class StrictLease {
         isConfirming = true;
         ConfirmRequest confirmation =
                 ConfirmRequest.newBuilder().setId(request.getId()).setSecret(request.getSecret()).setRevision(follower.revision()).build();
-        Pace pace = Pace.ofRenewal(ttl / 6, core.cluster.timeout);
-        Futures.always(core.cluster.race(pace, connection -> connection.send(CONFIRM, confirmation, pace.timeout)), () -> {
+        CallTimeouts timeouts = CallTimeouts.ofRenewal(ttl / 6, core.cluster.timeout);
+        Futures.always(core.cluster.hedged(timeouts, connection -> connection.send(CONFIRM, confirmation, timeouts.timeout)), () -> {
             isConfirming = false;
-            if (hasNews) {
+            if (needsConfirm) {
                 settle();
             }
         });
@@ -144,6 +145,6 @@ final class StrictLease {
 
     /** Stops the answers from the copy first. */
     CompletableFuture<Void> release() {
-        return ended.complete(null) ? core.releases.release(request.getId(), request.getSecret(), "") : Futures.done();
+        return ended.complete(null) ? core.revoker.release(request.getId(), request.getSecret(), "") : Futures.done();
     }
 }

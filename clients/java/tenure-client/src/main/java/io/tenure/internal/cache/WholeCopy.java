@@ -7,7 +7,7 @@ import io.tenure.etcd.Event;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.ResponseHeader;
-import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.leases.Core;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -20,18 +20,18 @@ import java.util.concurrent.locks.StampedLock;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
-/** All keys with a prefix. */
+/** The content of a cache that keeps all keys of its prefix in memory. */
 final class WholeCopy implements Copy {
     /** A copy up to this size is compared completely when its watch resumes. Of a larger one, only the count and the newest key are. */
     private static final int COMPARED_BYTES_MAX = 64 << 10;
 
     private final Core core;
-    private final Span all;
+    private final KeyRange all;
     /** Hides transactions that are half applied. Readers are only optimistic, so the loop never waits for it. */
     private final StampedLock changes = new StampedLock();
     private volatile NavigableMap<ByteString, KeyValue> keys = index(Collections.emptyList());
 
-    WholeCopy(Core core, Span all) {
+    WholeCopy(Core core, KeyRange all) {
         this.core = core;
         this.all = all;
     }
@@ -43,19 +43,19 @@ final class WholeCopy implements Copy {
     }
 
     @Override
-    public @Nullable List<KeyValue> peek(Span span) {
+    public @Nullable List<KeyValue> peek(KeyRange keyRange) {
         long stamp = changes.tryOptimisticRead();
-        List<KeyValue> found = find(span);
+        List<KeyValue> found = find(keyRange);
         return changes.validate(stamp) ? found : null;
     }
 
-    private List<KeyValue> find(Span span) {
-        if (span.end.isEmpty()) {
-            KeyValue kv = keys.get(span.key);
+    private List<KeyValue> find(KeyRange keyRange) {
+        if (keyRange.end.isEmpty()) {
+            KeyValue kv = keys.get(keyRange.key);
             return kv == null ? Collections.emptyList() : Collections.singletonList(kv);
         }
-        boolean isEmptyPrefix = span.end.equals(span.key);
-        return new ArrayList<>((isEmptyPrefix ? keys : keys.subMap(span.key, span.end)).values());
+        boolean isEmptyPrefix = keyRange.end.equals(keyRange.key);
+        return new ArrayList<>((isEmptyPrefix ? keys : keys.subMap(keyRange.key, keyRange.end)).values());
     }
 
     @Override
@@ -64,8 +64,8 @@ final class WholeCopy implements Copy {
     }
 
     @Override
-    public CompletableFuture<List<KeyValue>> read(Span span) {
-        return completedFuture(find(span));
+    public CompletableFuture<List<KeyValue>> read(KeyRange keyRange) {
+        return completedFuture(find(keyRange));
     }
 
     @Override

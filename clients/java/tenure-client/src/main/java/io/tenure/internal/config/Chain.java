@@ -18,8 +18,8 @@ import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.ResponseHeader;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.recipes.Work;
@@ -35,7 +35,7 @@ import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.jspecify.annotations.Nullable;
 
-/** A set and those that it extends, with their overrides, as read at one revision. */
+/** A configuration set, the sets from which it inherits, and their temporary overrides, all read at one revision. */
 final class Chain {
     static final String EXTENDS = "extends";
     /** Lets the keys of all sets fit into one transaction. */
@@ -69,10 +69,10 @@ final class Chain {
         return ByteString.copyFromUtf8("/config-overrides/" + set + "/");
     }
 
-    static List<Span> spans(List<String> sets) {
-        List<Span> spans = new ArrayList<>();
-        sets.forEach(set -> Collections.addAll(spans, Span.of(setKey(set)), Span.prefix(overridesPrefix(set))));
-        return spans;
+    static List<KeyRange> keyRanges(List<String> sets) {
+        List<KeyRange> keyRanges = new ArrayList<>();
+        sets.forEach(set -> Collections.addAll(keyRanges, KeyRange.of(setKey(set)), KeyRange.prefix(overridesPrefix(set))));
+        return keyRanges;
     }
 
     static CompletableFuture<Chain> read(Core core, String set) {
@@ -130,7 +130,7 @@ final class Chain {
 
     private static CompletableFuture<TxnResponse> fetch(Core core, List<String> sets, boolean keysOnly) {
         TxnRequest.Builder txn = TxnRequest.newBuilder();
-        spans(sets).forEach(span -> txn.addSuccess(Ops.read(span.range().setKeysOnly(keysOnly))));
+        keyRanges(sets).forEach(keyRange -> txn.addSuccess(Ops.read(keyRange.range().setKeysOnly(keysOnly))));
         return core.store.commit(txn.build());
     }
 

@@ -24,7 +24,7 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
-/** Reads a set again after each change of its keys, and keeps the last good version. */
+/** Reads a configuration set again after each change of its keys, and keeps the last valid version. */
 final class ConfigFollower implements ConfigReader {
     private final Core core;
     private final String set;
@@ -82,7 +82,7 @@ final class ConfigFollower implements ConfigReader {
         // After an outage, other values can have the same revisions.
         chain = null;
         CompletableFuture<Chain> read = old == null ? Chain.read(core, set)
-                : old.refresh(core, header -> Chain.spans(old.sets).forEach(span -> rounds.wakeAtChange(span, header)));
+                : old.refresh(core, header -> Chain.keyRanges(old.sets).forEach(keyRange -> rounds.wakeAtChange(keyRange, header)));
         return read.thenCompose(this::save).thenAccept(current -> {
             if (!observers.isClosed()) {
                 Config before = latest;

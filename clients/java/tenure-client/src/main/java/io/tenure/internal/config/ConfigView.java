@@ -14,7 +14,7 @@ import java.util.Map;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
-/** A version of a set as the program sees it. */
+/** Implements the public {@link Config}: one immutable version of a configuration set. */
 final class ConfigView implements Config {
     /** Parsing a number takes quadratic time. */
     private static final int NUMBER_CHARS_MAX = 400;

@@ -21,7 +21,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.BiConsumer;
 import java.util.function.Function;
 
-/** Checks the arguments of {@link ConfigSet}, and passes its calls to the loop. */
+/** Checks the arguments of {@link ConfigSet}, and passes its calls to the client's event loop. */
 public final class NamedSet implements ConfigSet {
     private static final int DEPTH_MAX = 100;
     private static final int NOTE_BYTES_MAX = 4096;

@@ -15,7 +15,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 
-/** Applies the values that replace or create items until their leases end. */
+/** Applies overrides to a configuration set. An override is a key on a lease, and replaces or adds one item until that lease ends. */
 final class Overrides {
     /** Begins the name of an empty key which says that an override creates its item. */
     private static final String NEW = ".new/";

@@ -13,8 +13,8 @@ import io.tenure.etcd.Compare;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.recipes.Names;
@@ -33,7 +33,10 @@ import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
 
-/** One change of a set. It writes the set and its next version in one transaction, and starts again if another client was faster. */
+/**
+ * Publishes one change of a configuration set. One transaction writes the set and adds the version to its history. If another client has
+ * changed the set meanwhile, it starts again.
+ */
 final class Publication {
     /** Computes the new items, off the loop. */
     interface Change {
@@ -78,7 +81,7 @@ final class Publication {
     }
 
     private void attempt(long pause) {
-        TxnRequest read = Ops.all(Ops.read(Chain.setKey(set)), Ops.read(Span.prefix(history).range().setKeysOnly(true)));
+        TxnRequest read = Ops.all(Ops.read(Chain.setKey(set)), Ops.read(KeyRange.prefix(history).range().setKeysOnly(true)));
         CompletableFuture<Draft> drafted = core.store.commit(read).thenCompose(stored -> Work.aside(core.loop, () -> new Draft(stored)));
         Futures.when(drafted.thenCompose(this::commit), done -> {
             if (result.isDone()) {
@@ -149,7 +152,7 @@ final class Publication {
                     .addSuccess(Ops.put(Chain.setKey(set), value, 0))
                     .addSuccess(Ops.put(versionKey, ByteString.copyFromUtf8(version.toString()), 0));
             versions.headMap(newest + 1 - VERSIONS_MAX, true).values().stream().limit(DELETIONS_MAX)
-                    .forEach(kv -> txn.addSuccess(Ops.delete(Span.of(kv.getKey()))));
+                    .forEach(kv -> txn.addSuccess(Ops.delete(KeyRange.of(kv.getKey()))));
         }
     }
 

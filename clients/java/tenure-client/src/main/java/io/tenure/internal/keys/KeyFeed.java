@@ -16,14 +16,15 @@ public final class KeyFeed implements Watches.Listener {
     private final Feed feed;
     private long reached;
 
-    private KeyFeed(Loop loop, Watches watches, Span span, long clusterId, long revision, Consumer<? super KeyEvent> listener) {
+    private KeyFeed(Loop loop, Watches watches, KeyRange keyRange, long clusterId, long revision, Consumer<? super KeyEvent> listener) {
         this.listener = listener;
         reached = revision;
-        feed = new Feed(loop, "the watch of " + Arguments.quote(span.key), self -> watches.add(span, clusterId, reached, this));
+        feed = new Feed(loop, "the watch of " + Arguments.quote(keyRange.key), self -> watches.add(keyRange, clusterId, reached, this));
     }
 
-    public static Watch start(Loop loop, Watches watches, Span span, long clusterId, long revision, Consumer<? super KeyEvent> listener) {
-        return new KeyFeed(loop, watches, span, clusterId, revision, listener).feed;
+    public static Watch start(
+            Loop loop, Watches watches, KeyRange keyRange, long clusterId, long revision, Consumer<? super KeyEvent> listener) {
+        return new KeyFeed(loop, watches, keyRange, clusterId, revision, listener).feed;
     }
 
     @Override

@@ -13,13 +13,13 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.stream.Stream;
 
-/** The parts of transactions. */
+/** Builds the comparisons and operations of etcd's transactions, and reads their responses. */
 public final class Ops {
     private Ops() {}
 
     /** The revision of a missing key is 0. */
-    public static Compare createdAt(Span span, long revision) {
-        return compare(span.key, Compare.CompareTarget.CREATE).setRangeEnd(span.end).setCreateRevision(revision).build();
+    public static Compare createdAt(KeyRange keyRange, long revision) {
+        return compare(keyRange.key, Compare.CompareTarget.CREATE).setRangeEnd(keyRange.end).setCreateRevision(revision).build();
     }
 
     public static Compare modifiedAt(ByteString key, long revision) {
@@ -51,7 +51,7 @@ public final class Ops {
     }
 
     public static RequestOp read(ByteString key) {
-        return read(Span.of(key).range());
+        return read(KeyRange.of(key).range());
     }
 
     public static RequestOp put(ByteString key, ByteString value, long lease) {
@@ -67,13 +67,14 @@ public final class Ops {
         return put(PutRequest.newBuilder().setKey(key).setIgnoreValue(true).setIgnoreLease(true));
     }
 
-    public static RequestOp delete(Span span) {
-        return RequestOp.newBuilder().setRequestDeleteRange(DeleteRangeRequest.newBuilder().setKey(span.key).setRangeEnd(span.end)).build();
+    public static RequestOp delete(KeyRange keyRange) {
+        return RequestOp.newBuilder()
+                .setRequestDeleteRange(DeleteRangeRequest.newBuilder().setKey(keyRange.key).setRangeEnd(keyRange.end)).build();
     }
 
     /** Never deletes a later key of the same name, even if a member applies it late. */
     public static TxnRequest deleteIfCreatedAt(ByteString key, long revision) {
-        return TxnRequest.newBuilder().addCompare(createdAt(Span.of(key), revision)).addSuccess(delete(Span.of(key))).build();
+        return TxnRequest.newBuilder().addCompare(createdAt(KeyRange.of(key), revision)).addSuccess(delete(KeyRange.of(key))).build();
     }
 
     public static RequestOp nested(TxnRequest txn) {

@@ -38,12 +38,12 @@ public final class Store {
     }
 
     public CompletableFuture<@Nullable KeyValue> get(ByteString key) {
-        return read(Span.of(key).range()).thenApply(response -> response.getKvsCount() == 0 ? null : response.getKvs(0));
+        return read(KeyRange.of(key).range()).thenApply(response -> response.getKvsCount() == 0 ? null : response.getKvs(0));
     }
 
-    /** Makes the cheapest linearizable read that a reader of the span may make. */
-    public CompletableFuture<ResponseHeader> revision(Span span) {
-        return read(Span.of(span.key).range().setCountOnly(true)).thenApply(RangeResponse::getHeader);
+    /** Makes the cheapest linearizable read that a reader of the range may make. */
+    public CompletableFuture<ResponseHeader> revision(KeyRange keyRange) {
+        return read(KeyRange.of(keyRange.key).range().setCountOnly(true)).thenApply(RangeResponse::getHeader);
     }
 
     /** Reads all keys in pages, as of the revision in the header. The request must not sort them. */
@@ -63,7 +63,7 @@ public final class Store {
             all.addAllKvs(page.getKvsList());
             if (page.getMore()) {
                 int count = page.getKvsCount();
-                range.setKey(Span.after(page.getKvs(count - 1).getKey())).setRevision(all.getHeader().getRevision());
+                range.setKey(KeyRange.after(page.getKvs(count - 1).getKey())).setRevision(all.getHeader().getRevision());
                 long fitting = 1 + PAGE_BYTES * count / page.getSerializedSize();
                 loadPage(range.setLimit(Math.min(fitting, Math.min(GROWTH_FACTOR * count, PAGE_KEYS_MAX))), all, result);
             } else {

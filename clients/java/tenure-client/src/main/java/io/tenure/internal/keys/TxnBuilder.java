@@ -17,7 +17,7 @@ import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
-/** Builds a transaction on a thread of the program, and sends it on the loop. */
+/** Builds a transaction on a thread of the program, and sends it on the client's event loop. */
 public final class TxnBuilder implements Txn {
     private final Loop loop;
     private final Function<TxnRequest, CompletableFuture<TxnResponse>> send;
@@ -61,13 +61,13 @@ public final class TxnBuilder implements Txn {
 
     @Override
     public Txn delete(String key) {
-        return add(Ops.delete(Span.of(Arguments.key(key))));
+        return add(Ops.delete(KeyRange.of(Arguments.key(key))));
     }
 
     @Override
     public Txn deletePrefix(String prefix) {
         Arguments.require(!Arguments.present("prefix", prefix).isEmpty(), "an empty prefix would delete all keys; pass a longer one");
-        return add(Ops.delete(Span.prefix(Arguments.text("prefix", prefix))));
+        return add(Ops.delete(KeyRange.prefix(Arguments.text("prefix", prefix))));
     }
 
     @Override
@@ -77,7 +77,7 @@ public final class TxnBuilder implements Txn {
 
     @Override
     public Txn list(String prefix) {
-        return add(Ops.read(Span.prefix(Arguments.text("prefix", prefix)).range()));
+        return add(Ops.read(KeyRange.prefix(Arguments.text("prefix", prefix)).range()));
     }
 
     @Override

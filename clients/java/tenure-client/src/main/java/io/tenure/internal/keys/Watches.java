@@ -15,7 +15,7 @@ import io.tenure.etcd.WatchProgressRequest;
 import io.tenure.etcd.WatchRequest;
 import io.tenure.etcd.WatchResponse;
 import io.tenure.internal.net.Cluster;
-import io.tenure.internal.net.LastingStream;
+import io.tenure.internal.net.ResumableStream;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.net.Stream;
 import io.tenure.internal.runtime.Clock;
@@ -68,7 +68,7 @@ public final class Watches implements Subscription {
     private final Deque<Entry> creating = new ArrayDeque<>();
     /** The watches of the current stream, by the IDs in its responses. */
     private final Map<Long, Entry> created = new LinkedHashMap<>();
-    private @Nullable LastingStream<WatchRequest, WatchResponse> lasting;
+    private @Nullable ResumableStream<WatchRequest, WatchResponse> resumable;
     private @Nullable Stream<WatchRequest, WatchResponse> stream;
     private Subscription timer = () -> {};
     private CompletableFuture<Long> nextResponse = new CompletableFuture<>();
@@ -84,12 +84,12 @@ public final class Watches implements Subscription {
     }
 
     /** Reports the changes after a revision of this cluster. */
-    public Subscription add(Span span, long clusterId, long revision, Listener listener) {
-        Entry entry = new Entry(++lastId, span, clusterId, revision, listener);
+    public Subscription add(KeyRange keyRange, long clusterId, long revision, Listener listener) {
+        Entry entry = new Entry(++lastId, keyRange, clusterId, revision, listener);
         entries.put(entry.id, entry);
         unsent.add(entry);
-        if (lasting == null) {
-            lasting = new LastingStream<>(cluster, WATCH, new Reader());
+        if (resumable == null) {
+            resumable = new ResumableStream<>(cluster, WATCH, new Reader());
             tickLater();
         }
         sendUnsent();
@@ -109,8 +109,8 @@ public final class Watches implements Subscription {
     }
 
     /** Completes a future at the first change that matters, or if the history is compacted. The watch ends with the future. */
-    public void signal(Span span, long clusterId, long revision, Predicate<Event> matters, CompletableFuture<Void> changed) {
-        Futures.always(changed, add(span, clusterId, revision, new Listener() {
+    public void signal(KeyRange keyRange, long clusterId, long revision, Predicate<Event> matters, CompletableFuture<Void> changed) {
+        Futures.always(changed, add(keyRange, clusterId, revision, new Listener() {
             @Override
             public void changed(List<Event> events, long reached) {
                 if (events.stream().anyMatch(matters)) {
@@ -144,7 +144,7 @@ public final class Watches implements Subscription {
 
     /** Says whether a slow link can explain why the stream is silent. */
     public boolean isDelayed() {
-        return lasting != null && lasting.isDelayed();
+        return resumable != null && resumable.isDelayed();
     }
 
     private void sendPing() {
@@ -157,18 +157,18 @@ public final class Watches implements Subscription {
     private void ask(WatchRequest request) {
         if (stream != null) {
             stream.send(request);
-            requireNonNull(lasting).expectResponse();
+            requireNonNull(resumable).expectResponse();
         }
     }
 
     /** Ends all watches. A later one opens a new stream. */
     @Override
     public void close() {
-        if (lasting != null) {
-            lasting.close();
+        if (resumable != null) {
+            resumable.close();
         }
         timer.close();
-        lasting = null;
+        resumable = null;
         stream = null;
         entries.clear();
         unsent.clear();
@@ -195,11 +195,12 @@ public final class Watches implements Subscription {
             waiting.remove();
             creating.add(entry);
             ask(WatchRequest.newBuilder().setCreateRequest(WatchCreateRequest.newBuilder()
-                    .setWatchId(entry.id).setKey(entry.span.key).setRangeEnd(entry.span.end).setStartRevision(entry.reached + 1)).build());
+                    .setWatchId(entry.id).setKey(entry.keyRange.key).setRangeEnd(entry.keyRange.end)
+                    .setStartRevision(entry.reached + 1)).build());
         }
     }
 
-    private final class Reader implements LastingStream.Listener<WatchRequest, WatchResponse> {
+    private final class Reader implements ResumableStream.Listener<WatchRequest, WatchResponse> {
         @Override
         public void opened(Stream<WatchRequest, WatchResponse> opened) {
             stream = opened;
@@ -265,7 +266,7 @@ public final class Watches implements Subscription {
             } else if (response.getCanceled()) {
                 TenureException error = requireNonNull(stream).errorOfWatch(response.getCancelReason());
                 if (error instanceof UnavailableException) {
-                    requireNonNull(lasting).reopen();
+                    requireNonNull(resumable).reopen();
                 } else {
                     fail(entry, error);
                 }
@@ -287,7 +288,7 @@ public final class Watches implements Subscription {
         private void checkRevision(Entry entry) {
             long reached = entry.reached;
             Predicate<RuntimeException> repeats = error -> error instanceof UnavailableException && entries.containsKey(entry.id);
-            cluster.loop.retry(() -> new Store(cluster).revision(entry.span), repeats).thenAccept(now -> {
+            cluster.loop.retry(() -> new Store(cluster).revision(entry.keyRange), repeats).thenAccept(now -> {
                 if (now.getRevision() < reached && entries.containsKey(entry.id)) {
                     fail(entry, new CompactedException("the cluster has lost revision " + reached + "; read the keys again"));
                 }
@@ -309,15 +310,15 @@ public final class Watches implements Subscription {
 
     private static final class Entry {
         final long id;
-        final Span span;
+        final KeyRange keyRange;
         final long clusterId;
         final Listener listener;
         long reached;
         long idOnStream;
 
-        Entry(long id, Span span, long clusterId, long reached, Listener listener) {
+        Entry(long id, KeyRange keyRange, long clusterId, long reached, Listener listener) {
             this.id = id;
-            this.span = span;
+            this.keyRange = keyRange;
             this.clusterId = clusterId;
             this.reached = reached;
             this.listener = listener;

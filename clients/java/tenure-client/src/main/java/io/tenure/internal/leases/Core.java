@@ -5,7 +5,7 @@ import io.tenure.internal.keys.Watches;
 import io.tenure.internal.net.Cluster;
 import io.tenure.internal.runtime.Loop;
 
-/** The parts of a client on which locks and recipes build. */
+/** Creates and holds the components that all features of a client share, such as its event loop, its connections and its renewer. */
 public final class Core {
     public final Loop loop;
     public final Cluster cluster;
@@ -14,7 +14,7 @@ public final class Core {
     public final Watches watches;
     public final LeaseCalls calls;
     public final Renewer renewer;
-    public final Releases releases;
+    public final Revoker revoker;
     public final Grants grants;
     public final String holder;
 
@@ -26,7 +26,7 @@ public final class Core {
         watches = new Watches(cluster);
         calls = new LeaseCalls(cluster);
         renewer = new Renewer(cluster, calls);
-        releases = new Releases(loop, calls);
-        grants = new Grants(loop, calls, renewer, releases, holder);
+        revoker = new Revoker(loop, calls);
+        grants = new Grants(loop, calls, renewer, revoker, holder);
     }
 }

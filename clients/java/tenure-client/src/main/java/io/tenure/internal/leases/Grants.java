@@ -7,7 +7,7 @@ import com.google.protobuf.ByteString;
 import io.tenure.LeaseLostException;
 import io.tenure.Loss;
 import io.tenure.Metric;
-import io.tenure.internal.net.Doubt;
+import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
@@ -35,19 +35,19 @@ public final class Grants {
     private final Loop loop;
     private final LeaseCalls calls;
     private final Renewer renewer;
-    private final Releases releases;
-    private final RollCall rollCall;
+    private final Revoker revoker;
+    private final LeaseMonitor monitor;
     private final String holder;
     private final Map<Long, HeldLease> held = new HashMap<>();
     private final Set<CompletableFuture<?>> inProgress = new HashSet<>();
 
-    public Grants(Loop loop, LeaseCalls calls, Renewer renewer, Releases releases, String holder) {
+    public Grants(Loop loop, LeaseCalls calls, Renewer renewer, Revoker revoker, String holder) {
         this.loop = loop;
         this.calls = calls;
         this.renewer = renewer;
-        this.releases = releases;
+        this.revoker = revoker;
         this.holder = holder;
-        rollCall = new RollCall(loop, calls, releases);
+        monitor = new LeaseMonitor(loop, calls, revoker);
         loop.execute(() -> loop.onClose(this::close));
     }
 
@@ -55,13 +55,13 @@ public final class Grants {
         return held.get(id);
     }
 
-    public CompletableFuture<HeldLease> grant(LeaseOrder order) {
-        return grant(Collections.singletonList(order)).thenApply(leases -> leases.get(0));
+    public CompletableFuture<HeldLease> grant(GrantSpec grantSpec) {
+        return grant(Collections.singletonList(grantSpec)).thenApply(leases -> leases.get(0));
     }
 
     /** Grants all leases or none. */
     @SuppressWarnings("CollectionUndefinedEquality") // Futures are compared by identity.
-    public CompletableFuture<List<HeldLease>> grant(List<LeaseOrder> drafts) {
+    public CompletableFuture<List<HeldLease>> grant(List<GrantSpec> drafts) {
         if (drafts.isEmpty()) {
             return completedFuture(Collections.emptyList());
         }
@@ -75,7 +75,7 @@ public final class Grants {
         });
     }
 
-    private LeaseOrder complete(LeaseOrder draft, String secret) {
+    private GrantSpec complete(GrantSpec draft, String secret) {
         if (loop.isClosed()) {
             throw Loop.closedError();
         } else if (draft.adapts() && calls.isEtcd()) {
@@ -101,50 +101,51 @@ public final class Grants {
         return parent;
     }
 
-    private CompletableFuture<List<HeldLease>> send(List<LeaseOrder> orders) {
-        List<NewLease> requests = orders.stream().map(order -> order.request).collect(Collectors.toList());
-        Doubt doubt = new Doubt();
+    private CompletableFuture<List<HeldLease>> send(List<GrantSpec> grantSpecs) {
+        List<NewLease> requests = grantSpecs.stream().map(grantSpec -> grantSpec.request).collect(Collectors.toList());
+        PendingAttempts pending = new PendingAttempts();
         Set<Long> refused = new HashSet<>();
-        return calls.grant(requests, doubt).thenApply(answer -> {
+        return calls.grant(requests, pending).thenApply(answer -> {
             List<HeldLease> leases = new ArrayList<>();
-            for (int i = 0; i < orders.size(); i++) {
-                if (answer.response.getResults(i).hasRefusal() && doubt.sentCount() == 1) {
+            for (int i = 0; i < grantSpecs.size(); i++) {
+                if (answer.response.getResults(i).hasRefusal() && pending.sentCount() == 1) {
                     refused.add(requests.get(i).getId());
                 }
                 Lease granted = LeaseCalls.granted(requests.get(i), answer.response.getResults(i));
-                leases.add(hold(orders.get(i), granted, answer.response.getHeader().getClusterId(), answer.sent));
+                leases.add(hold(grantSpecs.get(i), granted, answer.response.getHeader().getClusterId(), answer.sent));
             }
             return leases;
         }).whenComplete((leases, error) -> {
-            if (error != null && doubt.sentCount() > 0) {
+            if (error != null && pending.sentCount() > 0) {
                 requests.stream().filter(request -> !refused.contains(request.getId()))
                         .forEach(request -> release(request.getId(), request.getSecret(), "the grant has failed"));
             }
-            if (!doubt.isSettled()) {
-                doubt.quiet().thenRun(() -> requests.forEach(request -> removeLateCopy(request, doubt)));
+            if (!pending.isSettled()) {
+                pending.quiet().thenRun(() -> requests.forEach(request -> removeLateCopy(request, pending)));
             }
         });
     }
 
     /** A member that hung can apply a grant after the client has repeated it elsewhere, used the lease and revoked it. */
-    private void removeLateCopy(NewLease request, Doubt doubt) {
+    private void removeLateCopy(NewLease request, PendingAttempts pending) {
         // A lease with a grace period may be on its way back.
         if (!held.containsKey(request.getId()) && request.getGraceMs() == 0) {
-            releases.release(request.getId(), request.getSecret(), UNANSWERED);
+            revoker.release(request.getId(), request.getSecret(), UNANSWERED);
         }
-        if (!doubt.isSettled() && request.getTtlMs() == 0) {
-            rollCall.addStray(request);
+        if (!pending.isSettled() && request.getTtlMs() == 0) {
+            monitor.addOrphan(request);
         }
     }
 
-    private HeldLease hold(LeaseOrder order, Lease granted, long clusterId, long sent) {
+    private HeldLease hold(GrantSpec grantSpec, Lease granted, long clusterId, long sent) {
         if (loop.isClosed()) {
             throw Loop.closedError();
         }
-        ByteString resource = order.request.getResource();
+        ByteString resource = grantSpec.request.getResource();
         long token = granted.getClaimsList().stream()
                 .filter(claim -> claim.getResource().equals(resource)).mapToLong(Claim::getToken).sum();
-        HeldLease lease = new HeldLease(loop, order, parentOf(order.request), clusterId, Clock.fromMillis(granted.getTtlMs()), token);
+        HeldLease lease =
+                new HeldLease(loop, grantSpec, parentOf(grantSpec.request), clusterId, Clock.fromMillis(granted.getTtlMs()), token);
         held.put(lease.id, lease);
         loop.count(Metric.LEASES_HELD, 1);
         lease.hold.ended.thenAccept(loss -> forget(lease, loss));
@@ -153,7 +154,7 @@ public final class Grants {
         } else if (!resource.isEmpty() && token == 0) {
             lease.hold.lose(Loss.Kind.CLAIM_DELETED);
         } else if (lease.follows()) {
-            rollCall.add(lease);
+            monitor.add(lease);
         } else {
             renewer.add(lease, sent, Clock.fromMillis(granted.getRemainingMs()));
         }
@@ -177,8 +178,8 @@ public final class Grants {
     /** Renews a lost lease once, and holds it again without its resource. The answer may take a whole TTL. */
     public CompletableFuture<HeldLease> revive(HeldLease lost) {
         long ttl = lost.wantedTtl;
-        KeepAliveRequest request = lost.terms().toBuilder().addIds(lost.id).build();
-        return calls.renew(request, lost.clusterId, Renewer.pace(ttl, ttl, ttl)).thenApply(answer -> {
+        KeepAliveRequest request = lost.renewalParams().toBuilder().addIds(lost.id).build();
+        return calls.renew(request, lost.clusterId, Renewer.timeouts(ttl, ttl, ttl)).thenApply(answer -> {
             if (answer.response.getRefusedCount() > 0) {
                 throw LeaseCalls.renewalRefused();
             }
@@ -189,15 +190,15 @@ public final class Grants {
                 }
                 renewed.setRemainingMs(exception.getRemainingMs());
             }
-            LeaseOrder order = lost.order.with(lost.order.request.toBuilder().clearResource());
-            HeldLease lease = hold(order, renewed.build(), lost.clusterId, answer.sent);
+            GrantSpec grantSpec = lost.grantSpec.with(lost.grantSpec.request.toBuilder().clearResource());
+            HeldLease lease = hold(grantSpec, renewed.build(), lost.clusterId, answer.sent);
             lease.setsTtl = lost.setsTtl;
             return lease;
         });
     }
 
     public CompletableFuture<Void> release(HeldLease lease, String reason) {
-        return release(lease.id, lease.order.request.getSecret(), reason);
+        return release(lease.id, lease.grantSpec.request.getSecret(), reason);
     }
 
     public CompletableFuture<Void> release(long id, String secret, String reason) {
@@ -205,7 +206,7 @@ public final class Grants {
         if (current != null) {
             current.hold.lose(Loss.Kind.RELEASED);
         }
-        return releases.release(id, secret, reason);
+        return revoker.release(id, secret, reason);
     }
 
     private CompletableFuture<?> close() {
@@ -215,6 +216,6 @@ public final class Grants {
                 release(lease, "");
             }
         }
-        return Futures.all(inProgress).handle((done, error) -> releases.drained()).thenCompose(Function.identity());
+        return Futures.all(inProgress).handle((done, error) -> revoker.drained()).thenCompose(Function.identity());
     }
 }

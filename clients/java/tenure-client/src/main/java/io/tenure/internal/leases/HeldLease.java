@@ -18,7 +18,7 @@ public final class HeldLease {
     public final long id;
     public final long clusterId;
     /** Without its keys. */
-    public final LeaseOrder order;
+    public final GrantSpec grantSpec;
     public final Hold hold;
     /** The token for its resource, or 0. */
     public final long token;
@@ -26,7 +26,7 @@ public final class HeldLease {
 
     /** The TTL of the last answered request, and the remaining time in its answer. */
     volatile long ttl;
-    long span;
+    long lastRemaining;
     long wantedTtl;
     /** Stays set after the first change of the TTL, because a member that hung can apply an older change at any time. */
     boolean setsTtl;
@@ -42,12 +42,12 @@ public final class HeldLease {
     private long slowest;
     private long margin;
 
-    HeldLease(Loop loop, LeaseOrder order, @Nullable HeldLease parent, long clusterId, long ttl, long token) {
-        this.order = order.with(order.request.toBuilder().clearKeys());
+    HeldLease(Loop loop, GrantSpec grantSpec, @Nullable HeldLease parent, long clusterId, long ttl, long token) {
+        this.grantSpec = grantSpec.with(grantSpec.request.toBuilder().clearKeys());
         this.parent = parent;
         this.clusterId = clusterId;
         this.token = token;
-        id = order.request.getId();
+        id = grantSpec.request.getId();
         hold = Hold.ofLease(loop, id, parent == null ? null : parent.hold);
         wantedTtl = ttl;
         slowest = ttl / DELAYS_PER_TTL;
@@ -60,7 +60,7 @@ public final class HeldLease {
 
     /** Says whether it is a child without a TTL. */
     public boolean follows() {
-        return order.request.getTtlMs() == 0;
+        return grantSpec.request.getTtlMs() == 0;
     }
 
     /** Returns the lease whose renewals keep this one alive. */
@@ -68,11 +68,11 @@ public final class HeldLease {
         return follows() ? requireNonNull(parent).renewed() : this;
     }
 
-    /** Returns its next renewal without the ID. Leases with equal terms can share a message. */
-    KeepAliveRequest terms() {
+    /** Returns its next renewal without the ID. Leases with equal parameters can share a message. */
+    KeepAliveRequest renewalParams() {
         long millis = wantedTtl / MILLISECOND;
         return KeepAliveRequest.newBuilder()
-                .setSecret(order.request.getSecret()).setExpectedTtlMs(millis).setTtlMs(setsTtl ? millis : 0).build();
+                .setSecret(grantSpec.request.getSecret()).setExpectedTtlMs(millis).setTtlMs(setsTtl ? millis : 0).build();
     }
 
     /** Applies the answer to a grant or renewal with this TTL. */
@@ -81,9 +81,9 @@ public final class HeldLease {
             ttl = answeredTtl;
             margin = Math.max(Math.min(ttl, remaining) / 3, 1);
         }
-        span = remaining;
+        lastRemaining = remaining;
         hold.extend(Clock.deadline(sent, remaining), margin);
-        if (renewingSince != 0 && order.adapts()) {
+        if (renewingSince != 0 && grantSpec.adapts()) {
             adapt(Clock.now() - renewingSince);
         }
         renewingSince = 0;
@@ -95,10 +95,10 @@ public final class HeldLease {
 
     private void adapt(long delay) {
         slowest = Math.max(delay, slowest - slowest / 8);
-        long suitable = Math.min(Math.max(slowest * DELAYS_PER_TTL, order.ttlMin), order.ttlMax) / MILLISECOND * MILLISECOND;
+        long suitable = Math.min(Math.max(slowest * DELAYS_PER_TTL, grantSpec.ttlMin), grantSpec.ttlMax) / MILLISECOND * MILLISECOND;
         // A small change is not worth a log entry. The server's own delay is no reason to raise the TTL.
         boolean isClose = ttl - ttl / 4 <= suitable && suitable <= ttl + ttl / 4 + LeaseCalls.serverDelay(ttl) * DELAYS_PER_TTL;
-        if (!isClose || ttl < order.ttlMin || ttl > order.ttlMax) {
+        if (!isClose || ttl < grantSpec.ttlMin || ttl > grantSpec.ttlMax) {
             wantedTtl = suitable;
             setsTtl = true;
         }

@@ -11,10 +11,10 @@ import io.tenure.PermissionException;
 import io.tenure.TenureException;
 import io.tenure.UnsupportedException;
 import io.tenure.internal.net.Attempt;
+import io.tenure.internal.net.CallTimeouts;
 import io.tenure.internal.net.Cluster;
-import io.tenure.internal.net.Doubt;
 import io.tenure.internal.net.Errors;
-import io.tenure.internal.net.Pace;
+import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
@@ -104,14 +104,14 @@ public final class LeaseCalls {
     }
 
     /** Repeats the grant if a member does not answer. The leases need IDs. */
-    public CompletableFuture<Answer<GrantResponse>> grant(List<NewLease> leases, Doubt doubt) {
+    public CompletableFuture<Answer<GrantResponse>> grant(List<NewLease> leases, PendingAttempts pending) {
         long ttl = Clock.fromMillis(leases.get(0).getTtlMs());
         long usefulFor = ttl == 0 ? Clock.FOREVER : ttl;
         if (leases.stream().noneMatch(LeaseCalls::writesKeys)) {
-            return cluster.call(usefulFor, doubt.track(grantAttempt(leases, "")));
+            return cluster.call(usefulFor, pending.track(grantAttempt(leases, "")));
         }
-        return cluster.callWithId(usefulFor, id -> doubt.track(grantAttempt(leases, id)))
-                .thenCompose(answer -> doubt.sentCount() > 1 ? renewIfOld(leases, answer) : completedFuture(answer));
+        return cluster.callWithId(usefulFor, id -> pending.track(grantAttempt(leases, id)))
+                .thenCompose(answer -> pending.sentCount() > 1 ? renewIfOld(leases, answer) : completedFuture(answer));
     }
 
     private static boolean writesKeys(NewLease lease) {
@@ -130,14 +130,14 @@ public final class LeaseCalls {
         for (int i = 0; i < leases.size(); i++) {
             Lease lease = answer.response.getResults(i).getLease();
             renewed.put(leases.get(i).getId(), lease.toBuilder().setRemainingMs(lease.getTtlMs()));
-            KeepAliveRequest terms =
+            KeepAliveRequest params =
                     KeepAliveRequest.newBuilder().setSecret(leases.get(i).getSecret()).setExpectedTtlMs(lease.getTtlMs()).build();
-            batches.computeIfAbsent(terms, KeepAliveRequest::toBuilder).addIds(leases.get(i).getId());
+            batches.computeIfAbsent(params, KeepAliveRequest::toBuilder).addIds(leases.get(i).getId());
         }
-        Pace pace = Pace.ofRenewal(300 * MILLISECOND, cluster.timeout);
+        CallTimeouts timeouts = CallTimeouts.ofRenewal(300 * MILLISECOND, cluster.timeout);
         List<CompletableFuture<?>> renewals = new ArrayList<>();
         for (KeepAliveRequest.Builder batch : batches.values()) {
-            renewals.add(renew(batch.build(), answer.response.getHeader().getClusterId(), pace).thenAccept(renewal -> {
+            renewals.add(renew(batch.build(), answer.response.getHeader().getClusterId(), timeouts).thenAccept(renewal -> {
                 for (Lease exception : renewal.response.getExceptionsList()) {
                     requireNonNull(renewed.get(exception.getId()))
                             .setStateValue(exception.getStateValue()).setRemainingMs(exception.getRemainingMs());
@@ -159,7 +159,7 @@ public final class LeaseCalls {
         List<NewLease> one = Collections.singletonList((lease.getId() == 0 ? lease.setId(newId()) : lease).build());
         boolean isEmpty = lease.getTtlMs() > 0 && !writesKeys(one.get(0));
         int bytes = one.get(0).getSerializedSize();
-        return (isEmpty ? grant(one, new Doubt()) : cluster.onceWithId(bytes, id -> grantAttempt(one, id))).thenApply(answer -> {
+        return (isEmpty ? grant(one, new PendingAttempts()) : cluster.onceWithId(bytes, id -> grantAttempt(one, id))).thenApply(answer -> {
             granted(one.get(0), answer.response.getResults(0));
             return answer;
         });
@@ -198,13 +198,13 @@ public final class LeaseCalls {
     /** Renews leases with about this TTL once, in whichever cluster answers. The TTL is 0 if it is unknown. */
     public CompletableFuture<Answer<KeepAliveResponse>> renew(KeepAliveRequest request, long ttl) {
         long usual = ttl == 0 ? Clock.FOREVER : ttl;
-        return renew(request, 0, Pace.ofRenewal(Math.min(usual / 18, 300 * MILLISECOND) + serverDelay(usual), cluster.timeout));
+        return renew(request, 0, CallTimeouts.ofRenewal(Math.min(usual / 18, 300 * MILLISECOND) + serverDelay(usual), cluster.timeout));
     }
 
     /** Accepts only an answer of this cluster, unless its ID is 0. */
-    public CompletableFuture<Answer<KeepAliveResponse>> renew(KeepAliveRequest request, long clusterId, Pace pace) {
-        return cluster.race(pace, Answer.timed(connection -> orOnEtcd(connection.send(KEEP_ALIVE, request, pace.timeout),
-                () -> EtcdLeases.renew(connection, request, pace.timeout)).thenApply(response -> {
+    public CompletableFuture<Answer<KeepAliveResponse>> renew(KeepAliveRequest request, long clusterId, CallTimeouts timeouts) {
+        return cluster.hedged(timeouts, Answer.timed(connection -> orOnEtcd(connection.send(KEEP_ALIVE, request, timeouts.timeout),
+                () -> EtcdLeases.renew(connection, request, timeouts.timeout)).thenApply(response -> {
                     if (clusterId != 0) {
                         Errors.checkCluster(clusterId, response.getHeader().getClusterId());
                     }

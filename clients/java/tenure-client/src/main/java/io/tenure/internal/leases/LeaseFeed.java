@@ -6,7 +6,7 @@ import io.tenure.TenureException;
 import io.tenure.UnavailableException;
 import io.tenure.Watch;
 import io.tenure.internal.net.Cluster;
-import io.tenure.internal.net.LastingStream;
+import io.tenure.internal.net.ResumableStream;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.net.Stream;
 import io.tenure.internal.runtime.Feed;
@@ -15,7 +15,7 @@ import io.tenure.v1.WatchResponse;
 import java.util.concurrent.CompletableFuture;
 
 /** A watch of the lease table for a listener of the program. */
-public final class LeaseFeed implements LastingStream.Listener<WatchRequest, WatchResponse> {
+public final class LeaseFeed implements ResumableStream.Listener<WatchRequest, WatchResponse> {
     public static final Rpc<WatchRequest, WatchResponse> WATCH =
             Rpc.serverStream("tenure.v1.Leases/Watch", WatchRequest.getDefaultInstance(), WatchResponse.getDefaultInstance())
                     .withHeartbeats();
@@ -29,7 +29,7 @@ public final class LeaseFeed implements LastingStream.Listener<WatchRequest, Wat
     private LeaseFeed(Cluster cluster, ByteString keyPrefix, LeaseListener listener) {
         this.listener = listener;
         request = WatchRequest.newBuilder().setKeyPrefix(keyPrefix);
-        feed = new Feed(cluster.loop, "the watch of leases", self -> new LastingStream<>(cluster, WATCH, this));
+        feed = new Feed(cluster.loop, "the watch of leases", self -> new ResumableStream<>(cluster, WATCH, this));
         cluster.loop.unless(started, cluster.timeout, () -> ended(new UnavailableException("the watch did not start in time; try again")));
     }
 

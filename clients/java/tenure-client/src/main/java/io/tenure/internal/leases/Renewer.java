@@ -9,8 +9,8 @@ import io.tenure.Metric;
 import io.tenure.PermissionException;
 import io.tenure.Subscription;
 import io.tenure.UnavailableException;
+import io.tenure.internal.net.CallTimeouts;
 import io.tenure.internal.net.Cluster;
-import io.tenure.internal.net.Pace;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
@@ -41,7 +41,7 @@ public final class Renewer {
     private final Cluster cluster;
     private final Loop loop;
     private final LeaseCalls calls;
-    private final NavigableSet<HeldLease> agenda =
+    private final NavigableSet<HeldLease> renewalQueue =
             new TreeSet<>(Comparator.<HeldLease>comparingLong(lease -> lease.due).thenComparingLong(lease -> lease.id));
     private Subscription timer = () -> {};
     private long timerDue = Long.MAX_VALUE;
@@ -62,20 +62,20 @@ public final class Renewer {
     }
 
     /** The shorter the remaining time in the last answer, the earlier the other members are asked. */
-    public static Pace pace(long ttl, long span, long timeout) {
-        return Pace.ofRenewal(Math.min(span / 18, SECOND) + LeaseCalls.serverDelay(ttl), timeout);
+    public static CallTimeouts timeouts(long ttl, long lastRemaining, long timeout) {
+        return CallTimeouts.ofRenewal(Math.min(lastRemaining / 18, SECOND) + LeaseCalls.serverDelay(ttl), timeout);
     }
 
     void add(HeldLease lease, long sent, long remaining) {
-        lease.hold.ended.thenRun(() -> agenda.remove(lease));
+        lease.hold.ended.thenRun(() -> renewalQueue.remove(lease));
         renewed(lease, lease.wantedTtl, sent, remaining);
     }
 
     /** Renews a lease as soon as possible, for example to find out whether it has ended. */
-    public void hurry(HeldLease suspect) {
+    public void renewSoon(HeldLease suspect) {
         HeldLease lease = suspect.renewed();
         lease.isUrgent = true;
-        if (lease.hold.isHeld() && agenda.remove(lease)) {
+        if (lease.hold.isHeld() && renewalQueue.remove(lease)) {
             plan(lease, 0, 0);
         }
     }
@@ -94,7 +94,7 @@ public final class Renewer {
             loop.unless(changed, cluster.timeout, () -> changed.completeExceptionally(
                     new UnavailableException("no renewal has changed the TTL in time; later renewals will")));
         }
-        hurry(lease);
+        renewSoon(lease);
         return lease.ttlChanged;
     }
 
@@ -103,7 +103,7 @@ public final class Renewer {
             lease.early = lease.isUrgent ? 0 : early;
             lease.due = lease.isUrgent ? 0 : due;
             lease.isUrgent = false;
-            agenda.add(lease);
+            renewalQueue.add(lease);
             wakeAt(lease.due);
         }
     }
@@ -122,17 +122,17 @@ public final class Renewer {
         timerDue = Long.MAX_VALUE;
         long now = Clock.now();
         Map<List<Object>, List<HeldLease>> groups = new HashMap<>();
-        boolean isDue = !agenda.isEmpty() && agenda.first().due <= now;
-        while (isDue && !agenda.isEmpty() && agenda.first().early <= now) {
-            HeldLease lease = requireNonNull(agenda.pollFirst());
+        boolean isDue = !renewalQueue.isEmpty() && renewalQueue.first().due <= now;
+        while (isDue && !renewalQueue.isEmpty() && renewalQueue.first().early <= now) {
+            HeldLease lease = requireNonNull(renewalQueue.pollFirst());
             if (lease.hold.isHeld()) {
                 lease.renewingSince = lease.renewingSince == 0 ? now : lease.renewingSince;
-                List<Object> terms = Arrays.asList(lease.clusterId, lease.order.adapts(), lease.terms());
-                groups.computeIfAbsent(terms, key -> new ArrayList<>()).add(lease);
+                List<Object> renewalParams = Arrays.asList(lease.clusterId, lease.grantSpec.adapts(), lease.renewalParams());
+                groups.computeIfAbsent(renewalParams, key -> new ArrayList<>()).add(lease);
             }
         }
-        if (!agenda.isEmpty()) {
-            wakeAt(agenda.first().due);
+        if (!renewalQueue.isEmpty()) {
+            wakeAt(renewalQueue.first().due);
         }
         for (List<HeldLease> group : groups.values()) {
             group.sort(Comparator.comparingLong(lease -> lease.id));
@@ -143,13 +143,13 @@ public final class Renewer {
     private void renew(List<HeldLease> leases) {
         HeldLease any = leases.get(0);
         long ttl = any.wantedTtl;
-        long span = leases.stream().mapToLong(lease -> lease.span).min().orElse(ttl);
-        long timeout = Math.min(Math.max(Math.max(span / 2, ttl / 3), 100 * MILLISECOND), 5 * SECOND);
-        KeepAliveRequest.Builder request = any.terms().toBuilder();
+        long lastRemaining = leases.stream().mapToLong(lease -> lease.lastRemaining).min().orElse(ttl);
+        long timeout = Math.min(Math.max(Math.max(lastRemaining / 2, ttl / 3), 100 * MILLISECOND), 5 * SECOND);
+        KeepAliveRequest.Builder request = any.renewalParams().toBuilder();
         leases.forEach(lease -> request.addIds(lease.id));
         // An adaptive TTL grows only if the slow answer is awaited.
-        Pace pace = pace(ttl, span, any.order.adapts() ? Math.max(timeout, span) : timeout);
-        Futures.when(calls.renew(request.build(), any.clusterId, pace), answer -> apply(leases, ttl, answer), error -> {
+        CallTimeouts timeouts = timeouts(ttl, lastRemaining, any.grantSpec.adapts() ? Math.max(timeout, lastRemaining) : timeout);
+        Futures.when(calls.renew(request.build(), any.clusterId, timeouts), answer -> apply(leases, ttl, answer), error -> {
             loop.log.warn("a renewal has failed: " + error.getMessage());
             leases.forEach(lease -> failed(lease, error));
         });
@@ -192,7 +192,7 @@ public final class Renewer {
         if (error instanceof PermissionException) {
             lease.ttlChanged.completeExceptionally(error);
         }
-        long pause = Math.min(Math.max(lease.span / 20, PAUSE_MIN), SECOND);
+        long pause = Math.min(Math.max(lease.lastRemaining / 20, PAUSE_MIN), SECOND);
         plan(lease, Clock.now() + pause / 2, Clock.now() + pause);
     }
 }

@@ -12,14 +12,14 @@ import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RequestOp;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.leases.Hold;
 import io.tenure.internal.net.Attempt;
-import io.tenure.internal.net.Doubt;
 import io.tenure.internal.net.Errors;
+import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
@@ -33,7 +33,10 @@ import java.util.function.IntToLongFunction;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
-/** The requests for one place in a queue. With several names, it has one key in each queue, all with the same token. */
+/**
+ * Creates, reads and deletes a claim: one caller's entry in the queue of a lock, stored as the key NAME/LEASE. The create revision of the
+ * key orders the queue, and is the fencing token. A lock with several names has one key in each queue, all with the same token.
+ */
 final class Claim {
     /** Most claims are released before they are watched. The watch misses nothing, because it starts in the past. */
     private static final long GUARD_DELAY = 50 * MILLISECOND;
@@ -48,7 +51,7 @@ final class Claim {
     final Hold hold;
     final List<ByteString> keys;
     /** Counts the requests to enter. */
-    final Doubt entries = new Doubt();
+    final PendingAttempts entries = new PendingAttempts();
     /** The create revision of the keys, or 0 while that is unknown. */
     long token;
 
@@ -69,11 +72,11 @@ final class Claim {
      *
      * @param onlyIfEmpty fails instead of queuing. Callers that try again and again would otherwise keep the queue from ever being empty.
      */
-    CompletableFuture<Standing> enter(boolean onlyIfEmpty) {
+    CompletableFuture<QueuePosition> enter(boolean onlyIfEmpty) {
         TxnRequest.Builder txn = TxnRequest.newBuilder();
         for (int i = 0; i < keys.size(); i++) {
             ByteString name = spec.names.get(i);
-            txn.addCompare(Ops.createdAt(onlyIfEmpty ? Queues.span(name) : Span.of(keys.get(i)), 0));
+            txn.addCompare(Ops.createdAt(onlyIfEmpty ? Queues.keyRange(name) : KeyRange.of(keys.get(i)), 0));
             txn.addSuccess(Queues.readLatest(name, 0, 1));
             if (onlyIfEmpty) {
                 txn.addFailure(Queues.readLatest(name, 0, Math.max(spec.permits, 1)));
@@ -88,7 +91,7 @@ final class Claim {
                 return enterAfterRefusal(response);
             }
             token = response.getHeader().getRevision();
-            return standingFromLatest(response);
+            return positionFromLatest(response);
         });
     }
 
@@ -100,7 +103,7 @@ final class Claim {
                 inOwnCluster(connection -> connection.send(Rpc.TXN.withWriteId(id), txn, core.cluster.timeout)), !id.isEmpty()));
     }
 
-    private CompletableFuture<Standing> enterAfterRefusal(TxnResponse response) {
+    private CompletableFuture<QueuePosition> enterAfterRefusal(TxnResponse response) {
         List<KeyValue> own = new ArrayList<>();
         for (int i = 0; i < keys.size(); i++) {
             own.addAll(Ops.found(response, response.getResponsesCount() - keys.size() + i));
@@ -108,20 +111,20 @@ final class Claim {
         if (own.size() == keys.size() && own.stream().allMatch(kv -> isAsEntered(kv, own.get(0).getCreateRevision()))) {
             // An earlier attempt has created the keys.
             token = own.get(0).getCreateRevision();
-            return look();
+            return readPosition();
         } else if (!own.isEmpty()) {
             // They are left from another call. Later claims may hold the lock because of their kind, so they must not change in place.
             return deleteAll(own).thenCompose(deleted -> enter(false));
         }
-        Standing blocked = firstObstacle(response);
+        QueuePosition blocked = firstBlocker(response);
         if (blocked == null && spec.permits > 0) {
-            blocked = standingAmongPermits(response, i -> spec.permits);
+            blocked = positionAmongPermits(response, i -> spec.permits);
         }
-        if (blocked == null || blocked.obstacles.isEmpty()) {
+        if (blocked == null || blocked.blockers.isEmpty()) {
             return enter(false);
         }
         wasTurnedAway = entries.sentCount() == 1;
-        throw Queues.blockedBy(blocked.name, blocked.obstacles.get(0));
+        throw Queues.blockedBy(blocked.name, blocked.blockers.get(0));
     }
 
     private boolean isAsEntered(KeyValue kv, long revision) {
@@ -129,39 +132,39 @@ final class Claim {
     }
 
     /** Reads what is ahead now. */
-    CompletableFuture<Standing> look() {
-        return spec.isExclusive() ? ifThere(readAhead(1)).thenCompose(this::standingFromLatest) : lookAtAll();
+    CompletableFuture<QueuePosition> readPosition() {
+        return spec.isExclusive() ? ifClaimExists(readAhead(1)).thenCompose(this::positionFromLatest) : readWholeQueue();
     }
 
-    /** Reads what is ahead of an exclusive claim when its obstacle changes, or after a short time. It can return the same standing. */
-    CompletableFuture<Standing> lookSoon(Standing known) {
+    /** Reads what is ahead of an exclusive claim when its blocker changes, or after a short time. It can return the same position. */
+    CompletableFuture<QueuePosition> readPositionSoon(QueuePosition known) {
         KeyChange change = KeyChange.newBuilder()
-                .setKey(known.obstacles.get(0).getKey()).setRevision(known.revision).setTimeoutMs(SHORT_WAIT_MS).build();
-        return core.cluster.tryReadAfter(change, ifThere().addAllSuccess(readAhead(1)).build()).thenCompose(read -> read
+                .setKey(known.blockers.get(0).getKey()).setRevision(known.revision).setTimeoutMs(SHORT_WAIT_MS).build();
+        return core.cluster.tryReadAfter(change, ifClaimExists().addAllSuccess(readAhead(1)).build()).thenCompose(read -> read
                 .filter(response -> response.getHeader().getClusterId() == owner.clusterId)
-                .map(response -> standingFromLatest(unlessGone(response)))
+                .map(response -> positionFromLatest(unlessGone(response)))
                 .orElse(completedFuture(known)));
     }
 
     /** The nearest key of each queue is enough, unless it belongs to another lock, or can hold the lock together with this claim. */
-    private CompletableFuture<Standing> standingFromLatest(TxnResponse response) {
-        Standing blocked = firstObstacle(response);
+    private CompletableFuture<QueuePosition> positionFromLatest(TxnResponse response) {
+        QueuePosition blocked = firstBlocker(response);
         if (blocked != null) {
             return completedFuture(blocked);
         }
         boolean isFirst = response.getResponsesList().stream().allMatch(op -> op.getResponseRange().getKvsCount() == 0);
-        return isFirst ? completedFuture(holding(response)) : lookAtAll();
+        return isFirst ? completedFuture(holding(response)) : readWholeQueue();
     }
 
-    private CompletableFuture<Standing> lookAtAll() {
+    private CompletableFuture<QueuePosition> readWholeQueue() {
         List<RequestOp> reads = readAhead(0);
         if (spec.permits > 0) {
             spec.names.forEach(name -> reads.add(Ops.read(name)));
         }
-        return ifThere(reads).thenApply(response -> {
-            Standing blocked = firstObstacle(response);
+        return ifClaimExists(reads).thenApply(response -> {
+            QueuePosition blocked = firstBlocker(response);
             IntToLongFunction stored = i -> Math.max(Queues.numberIn(Ops.found(response, keys.size() + i)), 1);
-            return blocked != null ? blocked : spec.permits > 0 ? standingAmongPermits(response, stored) : holding(response);
+            return blocked != null ? blocked : spec.permits > 0 ? positionAmongPermits(response, stored) : holding(response);
         });
     }
 
@@ -169,11 +172,11 @@ final class Claim {
         return spec.names.stream().map(name -> Queues.readLatest(name, token - 1, limit)).collect(Collectors.toCollection(ArrayList::new));
     }
 
-    private @Nullable Standing firstObstacle(TxnResponse response) {
+    private @Nullable QueuePosition firstBlocker(TxnResponse response) {
         for (int i = 0; i < keys.size(); i++) {
             for (KeyValue kv : Ops.found(response, i)) {
                 if (Queues.isClaim(spec.names.get(i), kv) && (spec.isExclusive() || !kv.getValue().equals(spec.value))) {
-                    return new Standing(response.getHeader().getRevision(), spec.names.get(i), Collections.singletonList(kv));
+                    return new QueuePosition(response.getHeader().getRevision(), spec.names.get(i), Collections.singletonList(kv));
                 }
             }
         }
@@ -181,21 +184,21 @@ final class Claim {
     }
 
     /** The nearest claims may take all permits, until one of them leaves or the number changes. */
-    private Standing standingAmongPermits(TxnResponse response, IntToLongFunction permitsOfName) {
+    private QueuePosition positionAmongPermits(TxnResponse response, IntToLongFunction permitsOfName) {
         for (int i = 0; i < keys.size(); i++) {
             ByteString name = spec.names.get(i);
             long permits = permitsOfName.applyAsLong(i);
             List<KeyValue> nearest =
                     Ops.found(response, i).stream().filter(kv -> Queues.isClaim(name, kv)).limit(permits).collect(Collectors.toList());
             if (nearest.size() == permits) {
-                return new Standing(response.getHeader().getRevision(), name, nearest);
+                return new QueuePosition(response.getHeader().getRevision(), name, nearest);
             }
         }
         return holding(response);
     }
 
-    private Standing holding(TxnResponse response) {
-        return new Standing(response.getHeader().getRevision(), spec.name(), Collections.emptyList());
+    private QueuePosition holding(TxnResponse response) {
+        return new QueuePosition(response.getHeader().getRevision(), spec.name(), Collections.emptyList());
     }
 
     /** Loses the hold when one of the keys is deleted. */
@@ -206,7 +209,7 @@ final class Claim {
     private void guardAfter(long revision) {
         CompletableFuture<Void> suspicious = new CompletableFuture<>();
         for (ByteString key : keys) {
-            core.watches.signal(Span.of(key), owner.clusterId, revision, event -> {
+            core.watches.signal(KeyRange.of(key), owner.clusterId, revision, event -> {
                 if (event.getType() == Event.EventType.DELETE) {
                     lose();
                 }
@@ -220,19 +223,19 @@ final class Claim {
     /** Continues after a watch that was compacted or refused. */
     private void guardAgain() {
         // Without a read, the transaction would not be linearizable.
-        List<RequestOp> read = Collections.singletonList(Ops.read(Span.of(keys.get(0)).range().setCountOnly(true)));
+        List<RequestOp> read = Collections.singletonList(Ops.read(KeyRange.of(keys.get(0)).range().setCountOnly(true)));
         core.loop.unless(hold.ended, GUARD_PAUSE, () -> Futures.when(
-                ifThere(read), response -> guardAfter(response.getHeader().getRevision()), error -> guardAgain()));
+                ifClaimExists(read), response -> guardAfter(response.getHeader().getRevision()), error -> guardAgain()));
     }
 
     /** Deletes the keys. The result is false if someone else has certainly deleted one of them. */
-    CompletableFuture<Boolean> leave(Doubt deletions) {
+    CompletableFuture<Boolean> leave(PendingAttempts deletions) {
         if (token == 0) {
             return wasTurnedAway || entries.sentCount() == 0 ? completedFuture(true) : leaveWithoutToken();
         }
-        TxnRequest.Builder txn = ifThere();
+        TxnRequest.Builder txn = ifClaimExists();
         for (ByteString key : keys) {
-            txn.addSuccess(Ops.delete(Span.of(key)));
+            txn.addSuccess(Ops.delete(KeyRange.of(key)));
             if (keys.size() > 1) {
                 txn.addFailure(Ops.nested(Ops.deleteIfCreatedAt(key, token)));
             }
@@ -255,13 +258,13 @@ final class Claim {
     }
 
     /** Runs operations that are safe to repeat, or fails if a key is gone. */
-    CompletableFuture<TxnResponse> ifThere(List<RequestOp> ops) {
-        return core.cluster.call(attempt(ifThere().addAllSuccess(ops).build())).thenApply(this::unlessGone);
+    CompletableFuture<TxnResponse> ifClaimExists(List<RequestOp> ops) {
+        return core.cluster.call(attempt(ifClaimExists().addAllSuccess(ops).build())).thenApply(this::unlessGone);
     }
 
-    private TxnRequest.Builder ifThere() {
+    private TxnRequest.Builder ifClaimExists() {
         TxnRequest.Builder txn = TxnRequest.newBuilder();
-        keys.forEach(key -> txn.addCompare(Ops.createdAt(Span.of(key), token)));
+        keys.forEach(key -> txn.addCompare(Ops.createdAt(KeyRange.of(key), token)));
         return txn;
     }
 
@@ -272,7 +275,7 @@ final class Claim {
 
     CompletableFuture<TxnResponse> commit(TxnRequest txn, Function<TxnRequest, CompletableFuture<TxnResponse>> send) {
         hold.check();
-        return send.apply(ifThere().addSuccess(Ops.nested(txn)).build()).thenApply(response -> {
+        return send.apply(ifClaimExists().addSuccess(Ops.nested(txn)).build()).thenApply(response -> {
             Errors.checkCluster(owner.clusterId, response.getHeader().getClusterId());
             return Ops.unnest(unlessGone(response));
         });
@@ -292,7 +295,7 @@ final class Claim {
 
     private void lose() {
         if (hold.lose(Loss.Kind.CLAIM_DELETED)) {
-            core.renewer.hurry(owner);
+            core.renewer.renewSoon(owner);
         }
     }
 

@@ -54,7 +54,7 @@ final class LeaderFeed implements Watches.Listener {
     }
 
     static CompletableFuture<RangeResponse> load(Core core, ByteString name) {
-        return core.store.load(Queues.span(name).range());
+        return core.store.load(Queues.keyRange(name).range());
     }
 
     static @Nullable Leader leaderIn(ByteString name, RangeResponse queue) {
@@ -84,7 +84,7 @@ final class LeaderFeed implements Watches.Listener {
 
     private void watch() {
         stop();
-        watch = core.watches.add(Queues.span(name), clusterId, reached, this);
+        watch = core.watches.add(Queues.keyRange(name), clusterId, reached, this);
     }
 
     private void stop() {
@@ -99,7 +99,7 @@ final class LeaderFeed implements Watches.Listener {
     public void created() {
         Subscription checked = watch;
         Set<KeyValue> known = new HashSet<>(claims.values());
-        core.store.read(Queues.span(name).range().setRevision(reached)).whenComplete((queue, error) -> {
+        core.store.read(Queues.keyRange(name).range().setRevision(reached)).whenComplete((queue, error) -> {
             if (Objects.equals(watch, checked) && (error != null || !known.equals(new HashSet<>(claimsIn(name, queue))))) {
                 reload();
             }

@@ -5,8 +5,8 @@ import io.tenure.Leadership;
 import io.tenure.NotFoundException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RequestOp;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import java.util.ArrayList;
@@ -18,9 +18,9 @@ import java.util.concurrent.CompletableFuture;
 final class LeadershipHandle extends LockHandle implements Leadership {
     private final Claim claim;
 
-    LeadershipHandle(Turn turn) {
-        super(turn);
-        claim = turn.claim();
+    LeadershipHandle(Acquisition acquisition) {
+        super(acquisition);
+        claim = acquisition.claim();
     }
 
     @Override
@@ -39,14 +39,14 @@ final class LeadershipHandle extends LockHandle implements Leadership {
     private CompletableFuture<Void> choose(ByteString candidate, long told, CompletableFuture<Void> cancelled) {
         check();
         ByteString name = claim.spec.name();
-        return claim.ifThere(Collections.singletonList(Queues.readLatest(name, 0, 0))).thenCompose(queue -> {
+        return claim.ifClaimExists(Collections.singletonList(Queues.readLatest(name, 0, 0))).thenCompose(queue -> {
             List<KeyValue> waiters = new ArrayList<>(Ops.found(queue, 0));
             waiters.removeIf(kv -> kv.getCreateRevision() <= token() || !Queues.isClaim(name, kv));
             Collections.reverse(waiters);
             long chosen = waiters.stream().filter(kv -> kv.getValue().equals(candidate)).mapToLong(KeyValue::getCreateRevision).findFirst()
                     .orElseThrow(() -> new NotFoundException("no candidate with the value " + Arguments.quote(candidate) + " is waiting"));
             if (chosen == waiters.get(0).getCreateRevision() || cancelled.isDone()) {
-                return write(Ops.delete(Span.of(Queues.successorKey(name))));
+                return write(Ops.delete(KeyRange.of(Queues.successorKey(name))));
             }
             // The first waiter watches the key of the leader. When it leaves, the next one sees that key, and so on.
             CompletableFuture<Void> step = chosen == told ? change(queue.getHeader().getRevision(), cancelled)
@@ -57,7 +57,7 @@ final class LeadershipHandle extends LockHandle implements Leadership {
 
     private CompletableFuture<Void> change(long revision, CompletableFuture<Void> cancelled) {
         CompletableFuture<Void> changed = new CompletableFuture<>();
-        claim.core.watches.signal(Queues.span(claim.spec.name()), claim.owner.clusterId, revision, event -> true, changed);
+        claim.core.watches.signal(Queues.keyRange(claim.spec.name()), claim.owner.clusterId, revision, event -> true, changed);
         hold.untilEnd(changed, () -> changed.complete(null));
         Futures.forward(cancelled, changed);
         return changed;

@@ -14,8 +14,8 @@ import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.leases.HeldLease;
-import io.tenure.internal.leases.LeaseOrder;
 import io.tenure.internal.leases.LeaseView;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Arguments;
@@ -50,32 +50,32 @@ public final class LeaseHandle extends Handle implements Lease {
         claim = lease.token == 0 ? null : guardResource(session);
         recovered = hold.ended.thenCompose(loss -> {
             boolean mayExist = loss.kind() == Loss.Kind.DEADLINE_PASSED || loss.kind() == Loss.Kind.PARENT_LOST;
-            boolean hasGrace = lease.order.request.getGraceMs() > 0;
+            boolean hasGrace = lease.grantSpec.request.getGraceMs() > 0;
             return mayExist && hasGrace ? Recovery.run(core, lease, isWanted::get) : Futures.failed(hold.error());
         }).thenApply(again -> new LeaseHandle(session.recoveredAs(again), isWanted));
     }
 
     private static Claim guardResource(Session session) {
         HeldLease lease = session.lease;
-        NewLease request = lease.order.request;
+        NewLease request = lease.grantSpec.request;
         Claim claim = new Claim(session.core, lease, new LockSpec(request.getResource(), request.getValue()), lease.hold, false);
         claim.token = lease.token;
         claim.guard();
         // A lock of the same name must not take this key up.
-        Lines.Seat seat = requireNonNull(session.lines.tryTakeKey(request.getResource()));
-        lease.hold.ended.thenRun(() -> seat.leave(false));
+        LocalQueues.QueueSlot slot = requireNonNull(session.localQueues.tryTakeKey(request.getResource()));
+        lease.hold.ended.thenRun(() -> slot.leave(false));
         return claim;
     }
 
     /** Grants a lease, and waits until it holds its resource. */
-    public static CompletableFuture<Lease> grantWhenFree(Core core, LeaseOrder order, long timeout, CompletableFuture<Void> cancelled) {
+    public static CompletableFuture<Lease> grantWhenFree(Core core, GrantSpec grantSpec, long timeout, CompletableFuture<Void> cancelled) {
         CompletableFuture<Lease> result = new CompletableFuture<>();
-        Patience patience = new Patience(core.cluster, timeout, cancelled, result);
-        patience.exhausted.thenAccept(result::completeExceptionally);
-        Futures.forward(patience.persist(() -> {}, () -> core.grants.grant(order)).thenCompose(granted -> {
+        AcquireTimeout acquireTimeout = new AcquireTimeout(core.cluster, timeout, cancelled, result);
+        acquireTimeout.exhausted.thenAccept(result::completeExceptionally);
+        Futures.forward(acquireTimeout.persist(() -> {}, () -> core.grants.grant(grantSpec)).thenCompose(granted -> {
             LeaseHandle handle = new LeaseHandle(core, granted);
             Futures.onFailure(result, error -> handle.revokeAsync("gave up waiting"));
-            return new Wait(requireNonNull(handle.claim), patience, false).fromNow().thenApply(holds -> handle);
+            return new Wait(requireNonNull(handle.claim), acquireTimeout, false).fromNow().thenApply(holds -> handle);
         }), result);
         return result;
     }
@@ -116,7 +116,7 @@ public final class LeaseHandle extends Handle implements Lease {
 
     @Override
     public @Nullable String secret() {
-        return lease.order.request.getHolderOnly() ? lease.order.request.getSecret() : null;
+        return lease.grantSpec.request.getHolderOnly() ? lease.grantSpec.request.getSecret() : null;
     }
 
     @Override
@@ -133,13 +133,13 @@ public final class LeaseHandle extends Handle implements Lease {
     public CompletableFuture<Void> setTtlAsync(Duration ttl) {
         long nanos = Arguments.ttlMillis(ttl) * MILLISECOND;
         Arguments.require(!lease.follows(), "a child without a TTL cannot get one; change the TTL of its parent");
-        Arguments.require(!lease.order.adapts(), "the TTL of this lease adapts itself");
+        Arguments.require(!lease.grantSpec.adapts(), "the TTL of this lease adapts itself");
         return loop.submit(() -> core.renewer.setTtl(lease, nanos));
     }
 
     @Override
     public CompletableFuture<Lease> recoverAsync() {
-        Arguments.require(lease.order.request.getGraceMs() > 0, "only a lease with a grace period can be recovered");
+        Arguments.require(lease.grantSpec.request.getGraceMs() > 0, "only a lease with a grace period can be recovered");
         return loop.submit(() -> recovered);
     }
 

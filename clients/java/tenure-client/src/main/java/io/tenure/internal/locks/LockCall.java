@@ -10,13 +10,16 @@ import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import java.util.concurrent.CompletableFuture;
 
-/** One call for a lock. It queues again if it is passed over, or if a session that can be replaced is lost while it waits. */
+/**
+ * One call that acquires a lock. It enters the queue again if the holder chooses a later waiter as its successor, or if the client's own
+ * session is lost during the wait.
+ */
 final class LockCall {
     private final Sessions sessions;
     private final Loop loop;
     private final LockSpec spec;
-    private final Patience patience;
-    private final CompletableFuture<Turn> result = new CompletableFuture<>();
+    private final AcquireTimeout acquireTimeout;
+    private final CompletableFuture<Acquisition> result = new CompletableFuture<>();
     private final long startedAt = Clock.now();
     private CompletableFuture<Session> session = new CompletableFuture<>();
     private boolean wasDenied;
@@ -25,19 +28,19 @@ final class LockCall {
         this.sessions = sessions;
         this.spec = spec;
         loop = sessions.core.loop;
-        patience = new Patience(sessions.core.cluster, timeout, cancelled, result);
+        acquireTimeout = new AcquireTimeout(sessions.core.cluster, timeout, cancelled, result);
     }
 
-    static CompletableFuture<Turn> run(Sessions sessions, LockSpec spec, long timeout, CompletableFuture<Void> cancelled) {
+    static CompletableFuture<Acquisition> run(Sessions sessions, LockSpec spec, long timeout, CompletableFuture<Void> cancelled) {
         return new LockCall(sessions, spec, timeout, cancelled).run();
     }
 
-    private CompletableFuture<Turn> run() {
+    private CompletableFuture<Acquisition> run() {
         loop.count(Metric.LOCKS_WAITING, 1);
-        Futures.forward(loop.retry(this::queue, this::queuesAgain).whenComplete((turn, error) -> {
+        Futures.forward(loop.retry(this::queue, this::queuesAgain).whenComplete((acquisition, error) -> {
             loop.count(Metric.LOCKS_WAITING, -1);
             if (error == null) {
-                begin(turn);
+                begin(acquisition);
             } else if (Futures.unwrap(error) instanceof LockTimeoutException) {
                 loop.count(Metric.LOCK_TIMEOUTS, 1);
             }
@@ -45,11 +48,11 @@ final class LockCall {
         return result;
     }
 
-    private CompletableFuture<Turn> queue() {
+    private CompletableFuture<Acquisition> queue() {
         session = new CompletableFuture<>();
-        Futures.forward(patience.persist(() -> {}, sessions::current), session);
-        patience.exhausted.thenAccept(session::completeExceptionally);
-        return session.thenCompose(found -> new Turn(found, spec).take(patience));
+        Futures.forward(acquireTimeout.persist(() -> {}, sessions::current), session);
+        acquireTimeout.exhausted.thenAccept(session::completeExceptionally);
+        return session.thenCompose(found -> new Acquisition(found, spec).take(acquireTimeout));
     }
 
     private boolean queuesAgain(RuntimeException error) {
@@ -57,31 +60,31 @@ final class LockCall {
             wasDenied = true;
             Session denied = session.join();
             if (denied.refusesChildren && !sessions.replacesLost()) {
-                denied.lines.stopUsingChildren();
+                denied.localQueues.stopUsingChildren();
             }
             return denied.refusesChildren;
         }
         return error instanceof Wait.PassedOver || (error instanceof LeaseLostException && sessions.replacesLost());
     }
 
-    private void begin(Turn turn) {
-        turn.acquiredAt = Clock.now();
+    private void begin(Acquisition acquisition) {
+        acquisition.acquiredAt = Clock.now();
         loop.count(Metric.LOCKS_ACQUIRED, 1);
-        loop.count(Metric.LOCK_WAIT_NANOS, turn.acquiredAt - startedAt);
+        loop.count(Metric.LOCK_WAIT_NANOS, acquisition.acquiredAt - startedAt);
         loop.count(Metric.LOCKS_HELD, 1);
         if (spec.limit != 0) {
-            turn.hold.extend(turn.acquiredAt + spec.limit, 0);
+            acquisition.hold.extend(acquisition.acquiredAt + spec.limit, 0);
         }
-        turn.hold.ended.thenAccept(loss -> {
+        acquisition.hold.ended.thenAccept(loss -> {
             loop.count(Metric.LOCKS_HELD, -1);
             if (loss.kind() != Loss.Kind.RELEASED && loss.kind() != Loss.Kind.CLIENT_CLOSED) {
                 loop.count(Metric.LOCKS_LOST, 1);
                 loop.log.warn(loss.toString());
                 // If only one of several names was broken, the others protect the holder until it has stopped.
                 if (loss.kind() != Loss.Kind.CLAIM_DELETED || spec.names.size() == 1) {
-                    turn.leave();
+                    acquisition.leave();
                 } else if (spec.limit != 0) {
-                    loop.after(turn.acquiredAt + spec.limit - Clock.now(), turn::leave);
+                    loop.after(acquisition.acquiredAt + spec.limit - Clock.now(), acquisition::leave);
                 }
             }
         });

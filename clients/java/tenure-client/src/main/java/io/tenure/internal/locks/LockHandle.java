@@ -18,29 +18,29 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.jspecify.annotations.Nullable;
 
-/** A handle for a turn that holds its lock. */
+/** Implements the public {@link HeldLock} for an {@link Acquisition} that holds its lock. */
 class LockHandle extends Handle implements HeldLock {
-    final Turn turn;
+    final Acquisition acquisition;
 
-    /** Counts the open handles of the turn. */
+    /** Counts the open handles of the acquisition. */
     private final AtomicInteger handleCount;
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final Queue<Subscription> interrupters = new ConcurrentLinkedQueue<>();
 
-    LockHandle(Turn turn) {
-        this(turn, new AtomicInteger(1));
+    LockHandle(Acquisition acquisition) {
+        this(acquisition, new AtomicInteger(1));
     }
 
-    private LockHandle(Turn turn, AtomicInteger handleCount) {
-        super(turn.core.loop, turn.hold);
-        this.turn = turn;
+    private LockHandle(Acquisition acquisition, AtomicInteger handleCount) {
+        super(acquisition.core.loop, acquisition.hold);
+        this.acquisition = acquisition;
         this.handleCount = handleCount;
     }
 
     /** Releases a lock that its caller will never see. */
     static void discard(@Nullable HeldLock lock) {
         if (lock != null) {
-            ((LockHandle) lock).turn.leave();
+            ((LockHandle) lock).acquisition.leave();
         }
     }
 
@@ -51,17 +51,17 @@ class LockHandle extends Handle implements HeldLock {
 
     @Override
     CompletableFuture<TxnResponse> commit(TxnRequest txn) {
-        return turn.claim().commit(txn);
+        return acquisition.claim().commit(txn);
     }
 
     @Override
     public String name() {
-        return turn.spec.name().toStringUtf8();
+        return acquisition.spec.name().toStringUtf8();
     }
 
     @Override
     public long token() {
-        return turn.claim().token;
+        return acquisition.claim().token;
     }
 
     @Override
@@ -70,7 +70,7 @@ class LockHandle extends Handle implements HeldLock {
         if (handleCount.getAndUpdate(count -> count == 0 ? 0 : count + 1) == 0) {
             throw hold.errorOf(Loss.Kind.RELEASED);
         }
-        return new LockHandle(turn, handleCount);
+        return new LockHandle(acquisition, handleCount);
     }
 
     @Override
@@ -86,8 +86,9 @@ class LockHandle extends Handle implements HeldLock {
 
     @Override
     public CompletableFuture<@Nullable String> breakReasonAsync() {
-        RequestOp[] reads = turn.spec.names.stream().map(name -> Ops.read(Queues.breakReasonKey(name, token()))).toArray(RequestOp[]::new);
-        return loop.submit(() -> turn.core.store.commit(Ops.all(reads)).thenApply(found -> found.getResponsesList().stream()
+        RequestOp[] reads = acquisition.spec.names.stream()
+                .map(name -> Ops.read(Queues.breakReasonKey(name, token()))).toArray(RequestOp[]::new);
+        return loop.submit(() -> acquisition.core.store.commit(Ops.all(reads)).thenApply(found -> found.getResponsesList().stream()
                 .flatMap(op -> op.getResponseRange().getKvsList().stream())
                 .map(kv -> kv.getValue().toStringUtf8()).findFirst().orElse(null)));
     }
@@ -102,7 +103,7 @@ class LockHandle extends Handle implements HeldLock {
         if (handleCount.decrementAndGet() > 0) {
             return isHeld ? Futures.done() : Futures.failed(hold.error());
         } else if (!hold.lose(Loss.Kind.RELEASED)) {
-            loop.execute(turn::leave);
+            loop.execute(acquisition::leave);
             return Futures.failed(hold.error());
         }
         return loop.submit(this::release);
@@ -118,12 +119,12 @@ class LockHandle extends Handle implements HeldLock {
     }
 
     private CompletableFuture<Void> release() {
-        return turn.leave().handle((wasThere, error) -> {
+        return acquisition.leave().handle((wasThere, error) -> {
             if (error != null) {
                 loop.log.warn("the release of " + this + " continues in the background: " + Futures.unwrap(error).getMessage());
             } else if (!wasThere) {
                 loop.count(Metric.LOCKS_LOST, 1);
-                turn.core.renewer.hurry(turn.claim().owner);
+                acquisition.core.renewer.renewSoon(acquisition.claim().owner);
                 throw hold.errorOf(Loss.Kind.CLAIM_DELETED);
             }
             return null;

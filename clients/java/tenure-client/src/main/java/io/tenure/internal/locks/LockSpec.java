@@ -9,7 +9,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.TreeSet;
 
-/** What a caller asks for. It is immutable. */
+/** The immutable options of a lock: its names, whether it is exclusive, shared or a semaphore, and how long it may be held. */
 final class LockSpec {
     /** Two operations for each name fit into the default limit of a transaction. */
     private static final int NAMES_MAX = 64;

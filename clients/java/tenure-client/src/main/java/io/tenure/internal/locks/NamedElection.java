@@ -17,7 +17,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
-/** An election, as the program gets it. */
+/** Implements the public {@link Election}. An election is a lock whose holder is the leader. */
 public final class NamedElection implements Election {
     /** The pause before the next campaign, after one has failed or its term has ended. */
     private static final long CAMPAIGN_PAUSE_MILLIS = 200;

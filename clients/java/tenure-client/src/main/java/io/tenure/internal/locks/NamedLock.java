@@ -17,7 +17,7 @@ import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
-/** The description of a lock, as the program gets it. */
+/** Implements the public {@link DistributedLock}. It only stores options, and starts a {@link LockCall} for each acquisition. */
 public final class NamedLock implements DistributedLock {
     private final Sessions sessions;
     private final LockSpec spec;

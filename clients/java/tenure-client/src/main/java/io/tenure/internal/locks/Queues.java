@@ -5,8 +5,8 @@ import io.tenure.LockTimeoutException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.RequestOp;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Arguments;
 import java.util.List;
@@ -22,8 +22,8 @@ final class Queues {
 
     private Queues() {}
 
-    static Span span(ByteString name) {
-        return Span.prefix(append(name, "/"));
+    static KeyRange keyRange(ByteString name) {
+        return KeyRange.prefix(append(name, "/"));
     }
 
     static ByteString claimKey(ByteString name, long lease) {
@@ -54,7 +54,7 @@ final class Queues {
 
     /** Reads the keys below the name that were created until a revision, the latest first. 0 means no limit. */
     static RequestOp readLatest(ByteString name, long until, long limit) {
-        return Ops.read(span(name).range().setMaxCreateRevision(until).setLimit(limit)
+        return Ops.read(keyRange(name).range().setMaxCreateRevision(until).setLimit(limit)
                 .setSortTarget(RangeRequest.SortTarget.CREATE).setSortOrder(RangeRequest.SortOrder.DESCEND));
     }
 

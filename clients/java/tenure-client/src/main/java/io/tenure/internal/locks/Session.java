@@ -5,11 +5,11 @@ import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import com.google.protobuf.ByteString;
 import io.tenure.UnavailableException;
 import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.HeldLease;
-import io.tenure.internal.net.Doubt;
+import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Futures;
 import java.util.HashMap;
@@ -17,55 +17,55 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * A lease with the callers that take locks on it. It deletes the claims that none of them has: a member that hung can apply a request to
- * enter long after the lock was released, and that claim would block the queue as long as the session lives.
+ * A lease on which callers take locks. It also deletes orphans: keys in a lock's queue that belong to no caller. A member that hung can
+ * create such a key long after the lock was released, and the key would block the queue as long as the session lives.
  */
 final class Session {
     private static final long SWEEP_PAUSE = 500 * MILLISECOND;
-    /** Each name in doubt can cost a watch for the rest of the session. */
+    /** Each name with an unanswered request can cost a watch for the rest of the session. */
     private static final int MANY_NAMES = 16;
 
     final Core core;
     final HeldLease lease;
-    final Lines lines;
+    final LocalQueues localQueues;
     /** A session from before authentication was enabled belongs to no user, so no user may give it children. */
     boolean refusesChildren;
 
     /** Counts for each name the entries that may still be applied. */
-    private final Map<ByteString, Integer> doubts;
+    private final Map<ByteString, Integer> pendingEntries;
     /** Has for each name that is being swept the signal to look again. */
     private final Map<ByteString, CompletableFuture<Void>> sweeps = new HashMap<>();
 
     Session(Core core, HeldLease lease) {
-        this(core, lease, new Lines(core), new HashMap<>());
+        this(core, lease, new LocalQueues(core), new HashMap<>());
     }
 
-    private Session(Core core, HeldLease lease, Lines lines, Map<ByteString, Integer> doubts) {
+    private Session(Core core, HeldLease lease, LocalQueues localQueues, Map<ByteString, Integer> pendingEntries) {
         this.core = core;
         this.lease = lease;
-        this.lines = lines;
-        this.doubts = doubts;
+        this.localQueues = localQueues;
+        this.pendingEntries = pendingEntries;
     }
 
     /** Continues with the same lease after its recovery. */
     Session recoveredAs(HeldLease recovered) {
-        Session next = new Session(core, recovered, lines, doubts);
-        doubts.keySet().forEach(next::sweepSoon);
+        Session next = new Session(core, recovered, localQueues, pendingEntries);
+        pendingEntries.keySet().forEach(next::sweepSoon);
         return next;
     }
 
     /** Says whether further entries should have write IDs. Their late copies do nothing, but they are slower. */
-    boolean hasManyDoubts() {
-        return doubts.size() >= MANY_NAMES;
+    boolean hasManyPendingEntries() {
+        return pendingEntries.size() >= MANY_NAMES;
     }
 
-    /** Watches the session's key for a name until the doubt is settled. */
-    void suspect(ByteString name, Doubt entries) {
-        doubts.merge(name, 1, Integer::sum);
+    /** Watches the session's key for a name until all attempts to create it have been answered. */
+    void suspect(ByteString name, PendingAttempts entries) {
+        pendingEntries.merge(name, 1, Integer::sum);
         sweepSoon(name);
         entries.quiet().thenRun(() -> {
             if (entries.isSettled()) {
-                doubts.computeIfPresent(name, (key, count) -> count == 1 ? null : count - 1);
+                pendingEntries.computeIfPresent(name, (key, count) -> count == 1 ? null : count - 1);
                 sweepSoon(name);
             }
         });
@@ -87,11 +87,11 @@ final class Session {
         CompletableFuture<Void> again = new CompletableFuture<>();
         sweeps.put(name, again);
         lease.hold.untilEnd(again, () -> again.complete(null));
-        Span key = Span.of(Queues.claimKey(name, lease.id));
+        KeyRange key = KeyRange.of(Queues.claimKey(name, lease.id));
         core.store.read(key.range()).thenCompose(found -> {
             if (found.getKvsCount() > 0) {
                 return deleteIfUnused(name, Ops.deleteIfCreatedAt(key.key, found.getKvs(0).getCreateRevision()));
-            } else if (!doubts.containsKey(name) && !again.isDone()) {
+            } else if (!pendingEntries.containsKey(name) && !again.isDone()) {
                 sweeps.remove(name);
                 return Futures.done();
             }
@@ -106,13 +106,13 @@ final class Session {
     }
 
     private CompletableFuture<Void> deleteIfUnused(ByteString name, TxnRequest deletion) {
-        Lines.Seat seat = lines.tryTakeKey(name);
-        if (seat == null) {
+        LocalQueues.QueueSlot slot = localQueues.tryTakeKey(name);
+        if (slot == null) {
             return Futures.done();
         }
         // No caller may take the key up while a deletion is on its way.
         return Futures.withoutValue(core.loop
                 .retry(() -> core.cluster.call(Rpc.TXN, deletion), error -> error instanceof UnavailableException)
-                .whenComplete((response, error) -> seat.leave(false)));
+                .whenComplete((response, error) -> slot.leave(false)));
     }
 }

@@ -4,7 +4,7 @@ import static java.util.Objects.requireNonNull;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import io.tenure.internal.leases.Core;
-import io.tenure.internal.leases.LeaseOrder;
+import io.tenure.internal.leases.GrantSpec;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
@@ -14,29 +14,29 @@ public final class Sessions {
     final ThreadOwners owners;
 
     /** Describes the sessions that replace lost ones. It is null if the program has chosen the lease. */
-    private final @Nullable LeaseOrder order;
+    private final @Nullable GrantSpec grantSpec;
     private @Nullable CompletableFuture<Session> latest;
 
-    public Sessions(Core core, LeaseOrder order) {
+    public Sessions(Core core, GrantSpec grantSpec) {
         this.core = core;
-        this.order = order;
+        this.grantSpec = grantSpec;
         owners = new ThreadOwners(core.loop);
     }
 
     Sessions(Session only) {
         core = only.core;
-        order = null;
+        grantSpec = null;
         owners = new ThreadOwners(core.loop);
         latest = completedFuture(only);
     }
 
     boolean replacesLost() {
-        return order != null;
+        return grantSpec != null;
     }
 
     CompletableFuture<Session> current() {
-        if (order != null && (latest == null || isUseless(latest))) {
-            latest = core.grants.grant(order).thenApply(lease -> new Session(core, lease));
+        if (grantSpec != null && (latest == null || isUseless(latest))) {
+            latest = core.grants.grant(grantSpec).thenApply(lease -> new Session(core, lease));
         }
         return requireNonNull(latest);
     }

@@ -34,7 +34,7 @@ final class ThreadOwners {
 
         Owned(HeldLock lock, LockSpec spec) {
             this.lock = lock;
-            acquiredAt = ((LockHandle) lock).turn.acquiredAt;
+            acquiredAt = ((LockHandle) lock).acquisition.acquiredAt;
             this.spec = spec;
             counts.put(key(spec), 1);
         }

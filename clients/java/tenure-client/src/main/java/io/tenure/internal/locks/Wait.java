@@ -7,8 +7,8 @@ import com.google.protobuf.ByteString;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.RequestOp;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Futures;
@@ -30,103 +30,105 @@ final class Wait {
 
     private final Claim claim;
     private final Core core;
-    private final Patience patience;
+    private final AcquireTimeout acquireTimeout;
     private final boolean mayYield;
     private final CompletableFuture<Void> holds = new CompletableFuture<>();
     private boolean hasWaited;
 
-    Wait(Claim claim, Patience patience, boolean mayYield) {
+    Wait(Claim claim, AcquireTimeout acquireTimeout, boolean mayYield) {
         this.claim = claim;
-        this.patience = patience;
+        this.acquireTimeout = acquireTimeout;
         this.mayYield = mayYield;
         core = claim.core;
         claim.hold.untilEnd(holds, () -> holds.completeExceptionally(claim.hold.error()));
     }
 
-    CompletableFuture<Void> from(Standing standing) {
-        proceed(completedFuture(standing));
+    CompletableFuture<Void> from(QueuePosition position) {
+        proceed(completedFuture(position));
         return holds;
     }
 
     CompletableFuture<Void> fromNow() {
-        proceed(look());
+        proceed(readPosition());
         return holds;
     }
 
-    private CompletableFuture<Standing> look() {
-        return patience.persist(claim.hold::check, claim::look);
+    private CompletableFuture<QueuePosition> readPosition() {
+        return acquireTimeout.persist(claim.hold::check, claim::readPosition);
     }
 
-    private void proceed(CompletableFuture<Standing> next) {
-        Futures.when(next, standing -> {
-            if (standing.obstacles.isEmpty()) {
+    private void proceed(CompletableFuture<QueuePosition> next) {
+        Futures.when(next, position -> {
+            if (position.blockers.isEmpty()) {
                 take();
                 return;
             }
-            patience.blocked(() -> Queues.blockedBy(standing.name, standing.obstacles.get(0)));
+            acquireTimeout.blocked(() -> Queues.blockedBy(position.name, position.blockers.get(0)));
             claim.hold.check();
-            proceed(yieldToSuccessor(standing).thenCompose(stays -> lookAgain(standing)));
+            proceed(yieldToSuccessor(position).thenCompose(stays -> readPositionAgain(position)));
         }, holds::completeExceptionally);
     }
 
     /** Most waits for a busy lock are short. These need one request, instead of a watch and a read. */
-    private CompletableFuture<Standing> lookAgain(Standing standing) {
+    private CompletableFuture<QueuePosition> readPositionAgain(QueuePosition position) {
         boolean isShort = !hasWaited && claim.spec.isExclusive();
         hasWaited = true;
-        return isShort ? patience.persist(claim.hold::check, () -> claim.lookSoon(standing)) : change(standing).thenCompose(done -> look());
+        return isShort
+                ? acquireTimeout.persist(claim.hold::check, () -> claim.readPositionSoon(position))
+                : change(position).thenCompose(done -> readPosition());
     }
 
     private void take() {
         claim.hold.check();
         if (hasWaited && claim.spec.permits > 0) {
             // Waiters of older Rust clients watch for this write. The permit does not depend on it.
-            claim.ifThere(claim.keys.stream().map(Ops::touch).collect(Collectors.toList()));
+            claim.ifClaimExists(claim.keys.stream().map(Ops::touch).collect(Collectors.toList()));
         }
         holds.complete(null);
     }
 
     /** A holder that chooses a successor also writes its own key. Each waiter before the successor sees that key in turn. */
-    private CompletableFuture<Void> yieldToSuccessor(Standing standing) {
-        if (!mayYield || standing.obstacles.get(0).getModRevision() <= claim.token) {
+    private CompletableFuture<Void> yieldToSuccessor(QueuePosition position) {
+        if (!mayYield || position.blockers.get(0).getModRevision() <= claim.token) {
             return Futures.done();
         }
-        RangeRequest.Builder successor = Span.of(Queues.successorKey(standing.name)).range();
+        RangeRequest.Builder successor = KeyRange.of(Queues.successorKey(position.name)).range();
         // A user may have only the prefix NAME/.
-        return Errors.ignoreDenial(patience.persist(claim.hold::check, () -> core.store.read(successor)).thenAccept(found -> {
+        return Errors.ignoreDenial(acquireTimeout.persist(claim.hold::check, () -> core.store.read(successor)).thenAccept(found -> {
             if (Queues.numberIn(found.getKvsList()) > claim.token) {
                 throw new PassedOver();
             }
         }));
     }
 
-    private CompletableFuture<Void> change(Standing standing) {
+    private CompletableFuture<Void> change(QueuePosition position) {
         CompletableFuture<Void> changed = new CompletableFuture<>();
         long clusterId = claim.owner.clusterId;
-        Set<ByteString> keys = keysOf(standing.obstacles);
-        Span span = keys.size() == 1 ? Span.of(keys.iterator().next()) : Queues.span(standing.name);
-        core.watches.signal(span, clusterId, standing.revision, event -> keys.contains(event.getKv().getKey()), changed);
+        Set<ByteString> keys = keysOf(position.blockers);
+        KeyRange keyRange = keys.size() == 1 ? KeyRange.of(keys.iterator().next()) : Queues.keyRange(position.name);
+        core.watches.signal(keyRange, clusterId, position.revision, event -> keys.contains(event.getKv().getKey()), changed);
         if (claim.spec.permits > 0) {
-            core.watches.signal(Span.of(standing.name), clusterId, standing.revision, event -> true, changed);
+            core.watches.signal(KeyRange.of(position.name), clusterId, position.revision, event -> true, changed);
         }
         claim.hold.untilEnd(changed, () -> changed.complete(null));
-        poll(standing, span, changed);
+        poll(position, keyRange, changed);
         return changed;
     }
 
     /** Finds a change that a silent watch has not reported. It reads no values, and leaves errors to the next round. */
-    private void poll(Standing standing, Span span, CompletableFuture<Void> changed) {
+    private void poll(QueuePosition position, KeyRange keyRange, CompletableFuture<Void> changed) {
         core.loop.unless(changed, POLL_INTERVAL_MIN + ThreadLocalRandom.current().nextLong(SECOND), () -> {
             List<RequestOp> reads = new ArrayList<>();
-            reads.add(Ops.read(span.range().setKeysOnly(true).setMaxCreateRevision(claim.token).setMaxModRevision(standing.revision)));
+            reads.add(Ops.read(keyRange.range().setKeysOnly(true).setMaxCreateRevision(claim.token).setMaxModRevision(position.revision)));
             if (claim.spec.permits > 0) {
-                reads.add(Ops.read(Span.of(standing.name).range().setMinModRevision(standing.revision + 1)));
+                reads.add(Ops.read(KeyRange.of(position.name).range().setMinModRevision(position.revision + 1)));
             }
-            Futures.always(claim.ifThere(reads).thenAccept(response -> {
+            Futures.always(claim.ifClaimExists(reads).thenAccept(response -> {
                 boolean isResized = claim.spec.permits > 0 && !Ops.found(response, 1).isEmpty();
-                if (isResized || !keysOf(Ops.found(response, 0)).containsAll(keysOf(standing.obstacles))) {
+                if (isResized || !keysOf(Ops.found(response, 0)).containsAll(keysOf(position.blockers))) {
                     changed.complete(null);
                 }
-            }), () -> poll(standing, span, changed));
+            }), () -> poll(position, keyRange, changed));
         });
     }
 

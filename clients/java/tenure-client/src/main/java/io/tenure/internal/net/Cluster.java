@@ -36,8 +36,8 @@ public final class Cluster {
     final Members members;
 
     private final Login login;
-    private final Gate gate;
-    private final Gate largeWrites;
+    private final Limiter limiter;
+    private final Limiter largeWrites;
     private final WriteIds writeIds;
     private CompletableFuture<?> check = Futures.done();
     private boolean isMonitoring;
@@ -47,8 +47,8 @@ public final class Cluster {
         this.login = login;
         this.timeout = timeout;
         members = new Members(loop, login, endpoints);
-        gate = new Gate(loop, timeout, CALLS_MAX);
-        largeWrites = new Gate(loop, timeout, LARGE_WRITES_MAX);
+        limiter = new Limiter(loop, timeout, CALLS_MAX);
+        largeWrites = new Limiter(loop, timeout, LARGE_WRITES_MAX);
         writeIds = new WriteIds(loop, this);
         loop.execute(() -> members.all.forEach(member -> member.calls.connect().thenAccept(this::prefetchCount)));
     }
@@ -63,7 +63,7 @@ public final class Cluster {
     /** Sends a request that is safe to repeat. */
     public <Q, R> CompletableFuture<R> call(Rpc<Q, R> rpc, Q request) {
         Attempt<R> attempt = connection -> connection.send(rpc, request, timeout);
-        return gate.pass(left -> newRace(Pace.ofCall(left, Clock.FOREVER), attempt).runAndCancelLosers());
+        return limiter.pass(left -> newHedgedCall(CallTimeouts.ofCall(left, Clock.FOREVER), attempt).runAndCancelLosers());
     }
 
     public <T> CompletableFuture<T> call(Attempt<T> attempt) {
@@ -72,25 +72,25 @@ public final class Cluster {
 
     /** Asks other members earlier if the answer is useful only for a short time. */
     public <T> CompletableFuture<T> call(long usefulFor, Attempt<T> attempt) {
-        return gate.pass(left -> race(Pace.ofCall(left, usefulFor), attempt));
+        return limiter.pass(left -> hedged(CallTimeouts.ofCall(left, usefulFor), attempt));
     }
 
     /** Like {@link #call}. While the client is closing, it overtakes the waiting calls, whose callers have already got an error. */
     public <T> CompletableFuture<T> cleanUp(Attempt<T> attempt) {
-        return loop.isClosed() ? race(usualPace(), attempt) : call(attempt);
+        return loop.isClosed() ? hedged(defaultTimeouts(), attempt) : call(attempt);
     }
 
     /** Like {@link #call}, but never waits behind other calls. */
-    public <T> CompletableFuture<T> race(Pace pace, Attempt<T> attempt) {
-        return newRace(pace, attempt).run();
+    public <T> CompletableFuture<T> hedged(CallTimeouts timeouts, Attempt<T> attempt) {
+        return newHedgedCall(timeouts, attempt).run();
     }
 
-    <T> Race<T> newRace(Pace pace, Attempt<T> attempt) {
-        return new Race<>(loop, members, pace, () -> login.ensure(this::authenticate), attempt);
+    <T> HedgedCall<T> newHedgedCall(CallTimeouts timeouts, Attempt<T> attempt) {
+        return new HedgedCall<>(loop, members, timeouts, () -> login.ensure(this::authenticate), attempt);
     }
 
     private CompletableFuture<AuthenticateResponse> authenticate(AuthenticateRequest request) {
-        return new Race<>(loop, members, usualPace(), Futures::done,
+        return new HedgedCall<>(loop, members, defaultTimeouts(), Futures::done,
                 connection -> connection.send(Login.AUTHENTICATE, request, timeout)).run();
     }
 
@@ -103,28 +103,28 @@ public final class Cluster {
         }
         CompletableFuture<Optional<TxnResponse>> result =
                 connection.transactions.run(request, timeout).handle((response, error) -> Optional.ofNullable(response));
-        loop.unless(result, Pace.HEAD_START, () -> result.complete(Optional.empty()));
+        loop.unless(result, CallTimeouts.HEDGE_DELAY, () -> result.complete(Optional.empty()));
         return result;
     }
 
     /** Sends a write, and repeats it only if it was certainly not applied. */
     public <Q extends MessageLite, R> CompletableFuture<R> once(Rpc<Q, R> rpc, Q request) {
         Attempt<R> attempt = connection -> connection.send(rpc, request, timeout);
-        return gateFor(request.getSerializedSize()).pass(left -> sendOnce(Clock.now() + left, attempt));
+        return limiterFor(request.getSerializedSize()).pass(left -> sendOnce(Clock.now() + left, attempt));
     }
 
     /** Sends a write that survives a failover. If the member keeps no receipts, the ID is empty, and this works like {@link #once}. */
     public <T> CompletableFuture<T> onceWithId(int bytes, Function<String, Attempt<T>> withId) {
-        return gateFor(bytes).pass(left -> writeIds.send(Clock.now() + left, Clock.FOREVER, false, withId));
+        return limiterFor(bytes).pass(left -> writeIds.send(Clock.now() + left, Clock.FOREVER, false, withId));
     }
 
     /** Like {@link #call}, but late attempts do nothing, unless the ID is empty. */
     public <T> CompletableFuture<T> callWithId(long usefulFor, Function<String, Attempt<T>> withId) {
-        return gate.pass(left -> writeIds.send(Clock.now() + left, usefulFor, true, withId));
+        return limiter.pass(left -> writeIds.send(Clock.now() + left, usefulFor, true, withId));
     }
 
-    private Gate gateFor(int bytes) {
-        return bytes > LARGE_WRITE_BYTES ? largeWrites : gate;
+    private Limiter limiterFor(int bytes) {
+        return bytes > LARGE_WRITE_BYTES ? largeWrites : limiter;
     }
 
     <T> CompletableFuture<T> sendOnce(long end, Attempt<T> attempt) {
@@ -137,11 +137,11 @@ public final class Cluster {
         Connection current = members.current().calls.established();
         boolean isInUse = current != null && Clock.now() - current.heardAt < IDLE_MAX;
         boolean isTrusted = isInUse && check.isDone() && !check.isCompletedExceptionally();
-        Pace pace = Pace.ofCall(left, Clock.FOREVER);
+        CallTimeouts timeouts = CallTimeouts.ofCall(left, Clock.FOREVER);
         if (isTrusted) {
-            return race(pace, CompletableFuture::completedFuture);
+            return hedged(timeouts, CompletableFuture::completedFuture);
         }
-        CompletableFuture<Connection> found = find(pace);
+        CompletableFuture<Connection> found = find(timeouts);
         // If each write replaced the check, concurrent writes would never see one succeed.
         check = check.isDone() ? found : check;
         return found;
@@ -150,7 +150,7 @@ public final class Cluster {
     private <T> CompletableFuture<T> write(Connection connection, Attempt<T> attempt) {
         CompletableFuture<T> answer = attempt.send(connection);
         // If the member hangs, the next write goes to another one.
-        loop.unless(answer, Pace.HEAD_START, this::checkMember);
+        loop.unless(answer, CallTimeouts.HEDGE_DELAY, this::checkMember);
         return Futures.recover(answer, UnavailableException.class, error -> {
             checkMember();
             throw Errors.isUnanswered(error) ? Errors.unknownOutcome(connection.endpoint, error) : error;
@@ -169,15 +169,15 @@ public final class Cluster {
     }
 
     CompletableFuture<Connection> find() {
-        return find(usualPace());
+        return find(defaultTimeouts());
     }
 
-    private CompletableFuture<Connection> find(Pace pace) {
-        return newRace(pace, connection -> connection.probe(timeout).thenApply(answer -> connection)).runAndCancelLosers();
+    private CompletableFuture<Connection> find(CallTimeouts timeouts) {
+        return newHedgedCall(timeouts, connection -> connection.probe(timeout).thenApply(answer -> connection)).runAndCancelLosers();
     }
 
-    private Pace usualPace() {
-        return Pace.ofCall(timeout, Clock.FOREVER);
+    private CallTimeouts defaultTimeouts() {
+        return CallTimeouts.ofCall(timeout, Clock.FOREVER);
     }
 
     /** Says whether a renewal could be sent without waiting for a connection. */

@@ -111,7 +111,8 @@ public final class Connection {
 
     /** Says whether closing it could cut off a message that is on its way. */
     boolean isTransferring() {
-        return isCongested() || unanswered.stream().anyMatch(each -> each.isInTransit() || Clock.now() - each.sentAt < Pace.HEAD_START);
+        return isCongested()
+                || unanswered.stream().anyMatch(each -> each.isInTransit() || Clock.now() - each.sentAt < CallTimeouts.HEDGE_DELAY);
     }
 
     /** Makes a linearizable read that needs no permission. */

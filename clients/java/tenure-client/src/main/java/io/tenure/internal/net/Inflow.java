@@ -7,7 +7,7 @@ import io.grpc.ClientStreamTracer;
 import io.grpc.Metadata;
 import io.tenure.internal.runtime.Clock;
 
-/** Notes when the bytes of one stream arrive, so that a slow link does not look silent. gRPC calls it on the loop. */
+/** Notes when the bytes of one stream arrive, so that a slow link does not look silent. gRPC calls it on the client's event loop. */
 final class Inflow extends ClientStreamTracer {
     /** A message that pauses for longer has stalled. */
     private static final long PAUSE_MAX = 1500 * MILLISECOND;

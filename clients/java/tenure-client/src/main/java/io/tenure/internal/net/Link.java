@@ -131,7 +131,7 @@ final class Link {
     /** After a pause or an election, both connections answer. Then the calls on the old one must not be cut off. */
     private CompletableFuture<Void> replace(Connection old) {
         return dial().thenCompose(fresh -> works(fresh, DIAL_INTERVAL)
-                .thenCompose(freshWorks -> freshWorks ? works(old, Pace.HEAD_START) : completedFuture(true))
+                .thenCompose(freshWorks -> freshWorks ? works(old, CallTimeouts.HEDGE_DELAY) : completedFuture(true))
                 .thenAccept(keepsOld -> {
                     if (keepsOld || !old.equals(current)) {
                         close(fresh);
@@ -146,7 +146,7 @@ final class Link {
     /** A large message on a slow link also keeps probes from being answered. */
     private void retire(Connection old) {
         if (old.isTransferring()) {
-            loop.after(Pace.HEAD_START, () -> retire(old));
+            loop.after(CallTimeouts.HEDGE_DELAY, () -> retire(old));
         } else {
             close(old);
         }

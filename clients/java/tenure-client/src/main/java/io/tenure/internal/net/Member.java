@@ -14,8 +14,8 @@ final class Member {
         renewals = new Link(loop, login, endpoint);
     }
 
-    Link link(Pace pace) {
-        return pace.isRenewal ? renewals : calls;
+    Link link(CallTimeouts timeouts) {
+        return timeouts.isRenewal ? renewals : calls;
     }
 
     void suspect() {

@@ -11,7 +11,10 @@ import java.security.SecureRandom;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
-/** Knows whether writes with IDs work on one connection. They do not on etcd, on older members, and through etcd's gRPC proxy. */
+/**
+ * Tracks whether one connection supports write IDs. The cluster keeps a record, the receipt, of each write with an ID, so that it does not
+ * apply a retry twice. etcd, its gRPC proxy and older members do not support this.
+ */
 final class Receipts {
     static final Rpc<Empty, Empty> STATUS =
             Rpc.unary("etcdserverpb.Maintenance/Status", Empty.getDefaultInstance(), Empty.getDefaultInstance())

@@ -7,7 +7,7 @@ import io.tenure.Subscription;
 import io.tenure.TenureException;
 import io.tenure.internal.runtime.Loop;
 
-/** One call of gRPC. Its listener runs on the loop, and never within a method of this class. */
+/** One call of gRPC. Its listener runs on the client's event loop, and never within a method of this class. */
 public final class Stream<Q, R> implements Subscription {
     /** Gets nothing after the stream is closed. */
     public interface Listener<R> {

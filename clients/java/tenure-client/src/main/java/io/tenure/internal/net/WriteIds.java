@@ -34,18 +34,18 @@ final class WriteIds {
      *     outcome is never reported as unknown.
      */
     <T> CompletableFuture<T> send(long end, long usefulFor, boolean isUndoable, Function<String, Attempt<T>> withId) {
-        Doubt doubt = new Doubt();
+        PendingAttempts pending = new PendingAttempts();
         // A new JVM can need most of the timeout to connect. With only the rest, the write would have an unknown outcome.
         boolean getsWholeTimeout = !isUndoable && cluster.members.current().calls.established() == null;
         return loop.retry(() -> newId(end).thenCompose(id -> {
-            Pace pace = Pace.ofCall(getsWholeTimeout ? cluster.timeout : end - Clock.now(), usefulFor);
-            Attempt<T> write = doubt.track(withId.apply(id));
+            CallTimeouts timeouts = CallTimeouts.ofCall(getsWholeTimeout ? cluster.timeout : end - Clock.now(), usefulFor);
+            Attempt<T> write = pending.track(withId.apply(id));
             if (id.isEmpty()) {
-                return isUndoable ? cluster.race(pace, write) : cluster.sendOnce(end, write);
+                return isUndoable ? cluster.hedged(timeouts, write) : cluster.sendOnce(end, write);
             }
-            return Futures.recover(repeat(pace, write, doubt), TenureException.class,
-                    error -> Futures.failed(explain(error, !isUndoable && doubt.sentCount() > 0)));
-        }), error -> error instanceof UnavailableException && doubt.sentCount() == 0 && Clock.now() + Loop.RETRY_PAUSE < end);
+            return Futures.recover(repeat(timeouts, write, pending), TenureException.class,
+                    error -> Futures.failed(explain(error, !isUndoable && pending.sentCount() > 0)));
+        }), error -> error instanceof UnavailableException && pending.sentCount() == 0 && Clock.now() + Loop.RETRY_PAUSE < end);
     }
 
     private CompletableFuture<String> newId(long end) {
@@ -55,7 +55,8 @@ final class WriteIds {
         }
         long left = end - Clock.now();
         if (inquiry == null || inquiry.isDone()) {
-            inquiry = cluster.newRace(Pace.ofCall(left, Clock.FOREVER), connection -> connection.receipts.refresh(cluster.timeout))
+            CallTimeouts timeouts = CallTimeouts.ofCall(left, Clock.FOREVER);
+            inquiry = cluster.newHedgedCall(timeouts, connection -> connection.receipts.refresh(cluster.timeout))
                     .runAndCancelLosers();
         }
         CompletableFuture<String> id = inquiry.thenApply(Receipts::newWriteId);
@@ -67,24 +68,24 @@ final class WriteIds {
         return id;
     }
 
-    private <T> CompletableFuture<T> repeat(Pace pace, Attempt<T> write, Doubt doubt) {
+    private <T> CompletableFuture<T> repeat(CallTimeouts timeouts, Attempt<T> write, PendingAttempts pending) {
         Attempt<T> ifRecognized = connection -> connection.receipts.areKept() ? write.send(connection)
                 : Futures.failed(new Errors.Declined("this endpoint would not recognize a repeated write"));
-        Race<T> race = cluster.newRace(pace, ifRecognized).preparedBy(this::learnSupport);
-        long end = Clock.now() + pace.timeout;
-        return Futures.recover(race.run(), TenureException.class, error -> {
+        HedgedCall<T> hedged = cluster.newHedgedCall(timeouts, ifRecognized).preparedBy(this::learnSupport);
+        long end = Clock.now() + timeouts.timeout;
+        return Futures.recover(hedged.run(), TenureException.class, error -> {
             // In a slow cluster, the other attempts are about to be refused too. The outcome is then known.
-            CompletableFuture<Void> others = Errors.isOutcomeOfWrite(error) ? Futures.done() : doubt.quiet();
+            CompletableFuture<Void> others = Errors.isOutcomeOfWrite(error) ? Futures.done() : pending.quiet();
             return loop.atMost(end - Clock.now(), others).thenCompose(over -> Futures.failed(error));
-        }).whenComplete((value, error) -> race.cancelLosers());
+        }).whenComplete((value, error) -> hedged.cancelLosers());
     }
 
-    private TenureException explain(TenureException error, boolean isInDoubt) {
+    private TenureException explain(TenureException error, boolean mayBeApplied) {
         boolean isOutdated = Errors.isWriteIdOutdated(error);
         if (isOutdated) {
             forgetCounts();
         }
-        if (isInDoubt && !Errors.isOutcomeOfWrite(error)) {
+        if (mayBeApplied && !Errors.isOutcomeOfWrite(error)) {
             return Errors.unknownOutcome(cluster.members.current().endpoint, error);
         }
         return isOutdated ? new UnavailableException(error.getMessage() + "; try again") : error;

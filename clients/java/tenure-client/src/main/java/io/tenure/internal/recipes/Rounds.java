@@ -5,7 +5,7 @@ import static io.tenure.internal.runtime.Clock.SECOND;
 
 import io.tenure.Subscription;
 import io.tenure.etcd.ResponseHeader;
-import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
@@ -57,9 +57,9 @@ public final class Rounds implements Subscription {
     }
 
     /** Asks for another round when keys change after this response. It lasts until the next round. */
-    public void wakeAtChange(Span span, ResponseHeader after) {
+    public void wakeAtChange(KeyRange keyRange, ResponseHeader after) {
         if (!due.isDone()) {
-            core.watches.signal(span, after.getClusterId(), after.getRevision(), event -> true, due);
+            core.watches.signal(keyRange, after.getClusterId(), after.getRevision(), event -> true, due);
         }
     }
 

@@ -4,7 +4,9 @@ import io.tenure.internal.runtime.Loop;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
-/** Keeps long computations, such as parsing, off the loop. Unlike {@link Loop#offload}, a burst of them needs few threads. */
+/**
+ * Keeps long computations, such as parsing, off the client's event loop. Unlike {@link Loop#offload}, a burst of them needs few threads.
+ */
 public final class Work {
     private Work() {}
 

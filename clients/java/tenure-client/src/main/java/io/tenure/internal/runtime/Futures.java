@@ -11,7 +11,7 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 
-/** What the futures of Java 8 lack. The functions here get errors without their wrappers. */
+/** Functions for {@link CompletableFuture} that Java 8 lacks. Their callbacks get the original exception instead of its wrapper. */
 public final class Futures {
     private Futures() {}
 

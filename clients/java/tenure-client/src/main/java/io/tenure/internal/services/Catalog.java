@@ -3,7 +3,7 @@ package io.tenure.internal.services;
 import com.google.protobuf.ByteString;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeResponse;
-import io.tenure.internal.keys.Span;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.recipes.Work;
 import io.tenure.internal.runtime.Arguments;
@@ -16,7 +16,7 @@ import io.tenure.services.Services;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
-/** Checks the arguments of {@link Services}, and passes its calls to the loop. */
+/** Checks the arguments of {@link Services}, and passes its calls to the client's event loop. */
 public final class Catalog implements Services {
     private final Core core;
 
@@ -55,7 +55,7 @@ public final class Catalog implements Services {
     }
 
     private CompletableFuture<List<KeyValue>> load(ByteString prefix) {
-        return core.store.load(Span.prefix(prefix).range()).thenApply(RangeResponse::getKvsList);
+        return core.store.load(KeyRange.prefix(prefix).range()).thenApply(RangeResponse::getKvsList);
     }
 
     @Override

@@ -6,8 +6,8 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 import io.tenure.Loss;
 import io.tenure.TenureException;
 import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.leases.HeldLease;
-import io.tenure.internal.leases.LeaseOrder;
 import io.tenure.internal.locks.Recovery;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.services.DeregisteredException;
@@ -25,23 +25,23 @@ final class InstanceLease {
     static final String REPLACED = "replaced by a new registration";
 
     private final Core core;
-    private final LeaseOrder order;
+    private final GrantSpec grantSpec;
     private final Consumer<RuntimeException> lost;
     private @Nullable HeldLease current;
     /** Completes after a loss of the current lease, when it is back or has ended. */
     private CompletableFuture<Void> settled = Futures.done();
     private boolean isReleased;
 
-    InstanceLease(Core core, LeaseOrder order, Consumer<RuntimeException> lost) {
+    InstanceLease(Core core, GrantSpec grantSpec, Consumer<RuntimeException> lost) {
         this.core = core;
-        this.order = order;
+        this.grantSpec = grantSpec;
         this.lost = lost;
     }
 
     /** Grants a lease unless there is one. */
     CompletableFuture<HeldLease> ensure() {
         checkWanted();
-        return current != null ? completedFuture(current) : core.grants.grant(order).thenApply(granted -> {
+        return current != null ? completedFuture(current) : core.grants.grant(grantSpec).thenApply(granted -> {
             adopt(granted);
             return granted;
         });

@@ -11,7 +11,7 @@ import io.tenure.UnsupportedException;
 import io.tenure.internal.cache.ObservedCopy;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.LeaseFeed;
-import io.tenure.internal.net.LastingStream;
+import io.tenure.internal.net.ResumableStream;
 import io.tenure.internal.net.Stream;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
@@ -29,8 +29,11 @@ import java.util.concurrent.CompletableFuture;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
-/** Follows which instances have a late lease. If such a lease ends, it stays late until the copy of the keys has lost its key. */
-final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResponse> {
+/**
+ * Tracks which instances of a service have a late lease: its TTL has run out, but its grace period has not. If such a lease ends, it counts
+ * as late until the deletion of its key has arrived too.
+ */
+final class LateLeases implements ResumableStream.Listener<WatchRequest, WatchResponse> {
     private static final long NOT_ENDED = Long.MAX_VALUE;
 
     private final Core core;
@@ -74,7 +77,7 @@ final class LateLeases implements LastingStream.Listener<WatchRequest, WatchResp
     }
 
     private void watch() {
-        source = new LastingStream<>(core.cluster, LeaseFeed.WATCH, this);
+        source = new ResumableStream<>(core.cluster, LeaseFeed.WATCH, this);
     }
 
     Set<Long> ids() {

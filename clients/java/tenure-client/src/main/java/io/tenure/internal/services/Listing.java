@@ -13,7 +13,7 @@ import java.util.Set;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
-/** The instances at one time. It is immutable. Building it takes too long for the loop. */
+/** An immutable snapshot of the instances of services. Another thread builds it, because that would block the event loop too long. */
 final class Listing {
     static final Listing EMPTY = new Listing(Collections.emptyList(), new IdentityHashMap<>(), Collections.emptyList());
 

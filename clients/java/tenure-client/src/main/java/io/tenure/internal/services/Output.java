@@ -2,7 +2,7 @@ package io.tenure.internal.services;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-/** The limit for the output of checks. */
+/** Truncates the output of a health check to its size limit, without splitting a character. */
 public final class Output {
     static final int BYTES_MAX = 4096;
 

@@ -10,8 +10,8 @@ import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RequestOp;
 import io.tenure.etcd.ResponseHeader;
 import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.runtime.Futures;
@@ -37,7 +37,7 @@ final class Registrar {
         STAND_IN
     }
 
-    final Span span;
+    final KeyRange keyRange;
 
     private final Core core;
     private final ServiceSpec service;
@@ -54,12 +54,12 @@ final class Registrar {
         this.service = service;
         this.id = id;
         this.lease = lease;
-        span = Span.of(Scope.instanceKey(service.name + "/" + id));
+        keyRange = KeyRange.of(Scope.instanceKey(service.name + "/" + id));
     }
 
     /** Returns a revision at which the instance is listed. It asks for the health late, because a lease can take long to come back. */
     CompletableFuture<ResponseHeader> round(Supplier<Health> health) {
-        return core.store.read(span.range()).thenCompose(read -> {
+        return core.store.read(keyRange.range()).thenCompose(read -> {
             // A missing key has the revision 0 and no lease.
             KeyValue key = read.getKvsCount() == 0 ? KeyValue.getDefaultInstance() : read.getKvs(0);
             long revision = read.getHeader().getRevision();
@@ -101,7 +101,7 @@ final class Registrar {
                 throw error;
             }
             // A full store still accepts this. If it fails too, the next round tries again.
-            return swap(key, Ops.delete(span)).handle((response, ignored) -> {
+            return swap(key, Ops.delete(keyRange)).handle((response, ignored) -> {
                 throw error;
             });
         });
@@ -121,7 +121,7 @@ final class Registrar {
     }
 
     private CompletableFuture<Long> put(KeyValue key, ByteString value, HeldLease own) {
-        return Futures.recover(swap(key, Ops.put(span.key, value, own.id)), NotFoundException.class, error -> {
+        return Futures.recover(swap(key, Ops.put(keyRange.key, value, own.id)), NotFoundException.class, error -> {
             own.hold.lose(Loss.Kind.LEASE_ENDED);
             throw error;
         }).thenApply(response -> {
@@ -133,7 +133,7 @@ final class Registrar {
     }
 
     private CompletableFuture<TxnResponse> swap(KeyValue key, RequestOp change) {
-        return core.store.write(Ops.all(change).toBuilder().addCompare(Ops.modifiedAt(span.key, key.getModRevision())).build());
+        return core.store.write(Ops.all(change).toBuilder().addCompare(Ops.modifiedAt(keyRange.key, key.getModRevision())).build());
     }
 
     /** Other programs may attach more keys to a lease. After an error, the lease expires when its process has ended. */

@@ -11,7 +11,7 @@ import io.tenure.Subscription;
 import io.tenure.UnavailableException;
 import io.tenure.UnsupportedException;
 import io.tenure.internal.leases.Core;
-import io.tenure.internal.leases.LeaseOrder;
+import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.recipes.Rounds;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
@@ -64,7 +64,7 @@ final class RegistrationHandle implements Registration {
         reported = service.reportWithin > 0 ? Health.critical("no report yet") : Health.passing("");
         int size = Value.encode(service, reported, true).size();
         Arguments.require(size <= VALUE_BYTES_MAX, "the tags and metadata need " + size + " bytes; the limit is " + VALUE_BYTES_MAX);
-        lease = new InstanceLease(core, LeaseOrder.of(service.lease.toBuilder().setHolder(service.name + "/" + id)), this::failed);
+        lease = new InstanceLease(core, GrantSpec.of(service.lease.toBuilder().setHolder(service.name + "/" + id)), this::failed);
         registrar = new Registrar(core, service, id, lease);
         rounds = new Rounds(core, this::round, this::failed);
         for (CheckSpec check : service.checks) {
@@ -95,7 +95,7 @@ final class RegistrationHandle implements Registration {
                 listed = sent;
                 problem = null;
                 lastWarning = "";
-                rounds.wakeAtChange(registrar.span, header);
+                rounds.wakeAtChange(registrar.keyRange, header);
                 tellWaiters();
             }
         });
@@ -105,8 +105,8 @@ final class RegistrationHandle implements Registration {
     private Health health() {
         Health worst = reported;
         for (Checker checker : checkers) {
-            int order = checker.verdict.level().compareTo(worst.level());
-            if (order > 0 || (order == 0 && worst.output().isEmpty())) {
+            int grantSpec = checker.verdict.level().compareTo(worst.level());
+            if (grantSpec > 0 || (grantSpec == 0 && worst.output().isEmpty())) {
                 worst = checker.verdict;
             }
         }
@@ -141,14 +141,14 @@ final class RegistrationHandle implements Registration {
 
     private void tellWaiters() {
         RuntimeException error = problem;
-        if (error != null && (stopped != null || needsPerson(error))) {
+        if (error != null && (stopped != null || needsOperator(error))) {
             new ArrayList<>(waiters).forEach(waiter -> waiter.completeExceptionally(error));
         } else if (health().equals(listed) && checkers.stream().allMatch(checker -> checker.hasVerdict)) {
             new ArrayList<>(waiters).forEach(waiter -> waiter.complete(null));
         }
     }
 
-    private static boolean needsPerson(RuntimeException error) {
+    private static boolean needsOperator(RuntimeException error) {
         return error instanceof PermissionException || error instanceof InvalidArgumentException || error instanceof UnsupportedException
                 || error instanceof StoreFullException;
     }

@@ -1,109 +1,32 @@
 package io.tenure.internal.services;
 
-import static io.tenure.internal.runtime.Clock.MILLISECOND;
-
-import io.tenure.internal.runtime.Arguments;
-import io.tenure.services.Check;
-import io.tenure.services.Service;
 import io.tenure.v1.NewLease;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
-import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
-/** The settings of an instance. Only a new copy is changed. */
-public final class ServiceSpec implements Service, Cloneable {
+/** The settings with which an instance of a service is registered. The subclass sets the fields only on a new copy. */
+public abstract class ServiceSpec {
     final String name;
     final String address;
-    int port;
+    protected int port;
     @Nullable String id;
-    List<String> tags = new ArrayList<>();
-    Map<String, String> meta = new TreeMap<>();
-    List<CheckSpec> checks = new ArrayList<>();
+    protected List<String> tags = new ArrayList<>();
+    protected Map<String, String> meta = new TreeMap<>();
+    protected List<CheckSpec> checks = new ArrayList<>();
     /** Is 0 if reports do not expire. */
-    long reportWithin;
-    NewLease lease = NewLease.newBuilder().setTtlMs(10_000).setGraceMs(30_000).build();
+    protected long reportWithin;
+    protected NewLease lease = NewLease.newBuilder().setTtlMs(10_000).setGraceMs(30_000).build();
 
-    public ServiceSpec(String name, String address) {
+    protected ServiceSpec(String name, String address) {
         this.name = Scope.checkName(name);
         Addresses.checkHost(address);
         this.address = address;
     }
 
-    @Override
-    public Service port(int port) {
-        Addresses.checkPort(port);
-        return with(copy -> copy.port = port);
-    }
-
-    @Override
-    public Service id(String id) {
-        return with(copy -> copy.id = Scope.checkId(id));
-    }
-
-    @Override
-    public Service tags(String... more) {
-        List<String> all = new ArrayList<>(tags);
-        for (String tag : Arguments.present("tags", more)) {
-            all.add(Arguments.text("tag", tag).toStringUtf8());
-        }
-        return with(copy -> copy.tags = all);
-    }
-
-    @Override
-    public Service meta(String name, String value) {
-        Map<String, String> all = new TreeMap<>(meta);
-        all.put(Arguments.text("name", name).toStringUtf8(), Arguments.text("value", value).toStringUtf8());
-        return with(copy -> copy.meta = all);
-    }
-
-    @Override
-    public Service check(Check check) {
-        Arguments.require(check instanceof CheckSpec, "create the check with a static method of Check");
-        List<CheckSpec> all = new ArrayList<>(checks);
-        all.add((CheckSpec) check);
-        return with(copy -> copy.checks = all);
-    }
-
-    @Override
-    public Service reportWithin(Duration time) {
-        return with(copy -> copy.reportWithin = Arguments.positiveNanos("time for reports", time));
-    }
-
-    @Override
-    public Service ttl(Duration ttl) {
-        return withLease(lease.toBuilder().setTtlMs(Arguments.ttlMillis(ttl)));
-    }
-
-    @Override
-    public Service grace(Duration grace) {
-        return withLease(lease.toBuilder().setGraceMs(Arguments.nanos("grace period", grace) / MILLISECOND));
-    }
-
-    @Override
-    public Service holderOnly() {
-        return withLease(lease.toBuilder().setHolderOnly(true));
-    }
-
-    @Override
-    public Service reserved() {
-        return withLease(lease.toBuilder().setReserved(true));
-    }
-
-    private Service withLease(NewLease.Builder changed) {
-        return with(copy -> copy.lease = changed.build());
-    }
-
-    private Service with(Consumer<ServiceSpec> change) {
-        try {
-            ServiceSpec copy = (ServiceSpec) clone();
-            change.accept(copy);
-            return copy;
-        } catch (CloneNotSupportedException e) {
-            throw new AssertionError(e);
-        }
+    protected final void setId(String id) {
+        this.id = Scope.checkId(id);
     }
 }

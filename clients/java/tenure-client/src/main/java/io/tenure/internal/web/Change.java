@@ -10,11 +10,12 @@ import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RequestOp;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.webdata.Limits;
 import io.tenure.v1.Lease;
 import io.tenure.v1.ListRequest;
 import io.tenure.web.WebSession;
@@ -124,7 +125,7 @@ final class Change {
         // If the lease has just expired, the next read shows whether the session has ended.
         return Futures.recover(outcome, NotFoundException.class, error -> completedFuture(false)).thenAccept(isWritten -> {
             if (before.leaseId() != after.leaseId()) {
-                core.releases.release(isWritten ? before.leaseId() : after.leaseId(), "", "");
+                core.revoker.release(isWritten ? before.leaseId() : after.leaseId(), "", "");
             }
             if (isWritten) {
                 result.complete(after);
@@ -142,7 +143,7 @@ final class Change {
                 writes.add(Ops.put(key, value, after.leaseId()));
             }
         });
-        obsolete.keySet().forEach(key -> writes.add(Ops.delete(Span.of(key))));
+        obsolete.keySet().forEach(key -> writes.add(Ops.delete(KeyRange.of(key))));
         return writes;
     }
 }

@@ -5,6 +5,8 @@ import io.tenure.InvalidArgumentException;
 import io.tenure.TenureException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.webdata.Json;
+import io.tenure.internal.webdata.Limits;
 import io.tenure.web.WebContent;
 import io.tenure.web.WebSession;
 import io.tenure.web.WebSessionId;

@@ -4,8 +4,8 @@ import com.google.protobuf.ByteString;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeResponse;
 import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.LeaseCalls;
 import io.tenure.internal.net.Errors;
@@ -19,20 +19,20 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Collectors;
 
-/** Ends the web sessions that have a key in a span when it starts. */
+/** Ends all web sessions that have a key in a range, by revoking their leases. It ignores keys that are created after its start. */
 final class Ending {
     private final Core core;
-    private final Span span;
+    private final KeyRange keyRange;
     private final Set<ByteString> keys = new HashSet<>();
 
-    Ending(Core core, Span span) {
+    Ending(Core core, KeyRange keyRange) {
         this.core = core;
-        this.span = span;
+        this.keyRange = keyRange;
     }
 
     /** Returns the number of sessions. */
     CompletableFuture<Integer> run() {
-        return core.store.load(span.range()).thenCompose(found -> {
+        return core.store.load(keyRange.range()).thenCompose(found -> {
             found.getKvsList().stream().filter(entry -> entry.getLease() != 0).forEach(entry -> keys.add(entry.getKey()));
             return revoke(found);
         }).thenApply(done -> keys.size());
@@ -47,12 +47,12 @@ final class Ending {
         }
         List<CompletableFuture<?>> revocations = new ArrayList<>();
         LeaseCalls.batches(leases).forEach(ids -> revocations.add(core.calls.revoke(RevokeRequest.newBuilder().addAllIds(ids).build())));
-        return Futures.all(revocations).thenCompose(done -> core.store.load(span.range())).thenCompose(this::revoke);
+        return Futures.all(revocations).thenCompose(done -> core.store.load(keyRange.range())).thenCompose(this::revoke);
     }
 
     /** Another request may have ended a session that a strict cache still has. Only the response to a write waits for the caches. */
     private CompletableFuture<Void> awaitCaches() {
-        TxnRequest nothing = Ops.all(Ops.delete(Span.of(ByteString.copyFromUtf8(Document.PREFIX))));
+        TxnRequest nothing = Ops.all(Ops.delete(KeyRange.of(ByteString.copyFromUtf8(Document.PREFIX))));
         // A user without this permission cannot have ended a session.
         return Errors.ignoreDenial(core.cluster.call(Rpc.TXN, nothing));
     }

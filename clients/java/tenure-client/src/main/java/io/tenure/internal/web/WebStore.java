@@ -5,11 +5,13 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 import com.google.protobuf.ByteString;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.keys.Span;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.webdata.Limits;
+import io.tenure.internal.webdata.SingleUseToken;
 import io.tenure.web.WebContent;
 import io.tenure.web.WebSession;
 import io.tenure.web.WebSessionId;
@@ -26,7 +28,7 @@ import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
-/** Creates and reads web sessions, and starts the other operations on the loop. */
+/** Creates and reads web sessions, and starts the other operations on the client's event loop. */
 public final class WebStore implements WebSessions {
     /** The loop parses so many sessions of the largest size in a few milliseconds. */
     private static final int READS_PER_TXN = 16;
@@ -53,7 +55,7 @@ public final class WebStore implements WebSessions {
     @Override
     public CompletableFuture<WebSession> createAsync(WebToken token, WebContent content) {
         Document draft = Document.draft(Arguments.present("token", token).id(), Arguments.present("content", content));
-        return core.loop.submit(() -> Token.spend(token, () -> store(draft)));
+        return core.loop.submit(() -> SingleUseToken.spend(token, () -> store(draft)));
     }
 
     private CompletableFuture<WebSession> store(Document draft) {
@@ -105,7 +107,7 @@ public final class WebStore implements WebSessions {
     public CompletableFuture<WebSession> rotateAsync(WebSessionId id, WebToken token) {
         WebSessionId newId = Arguments.present("token", token).id();
         Change change = new Change(core, leases, lifetimeMillis, Arguments.present("ID", id), old -> old.changed(newId, old.content()));
-        return core.loop.submit(() -> Token.spend(token, change::run));
+        return core.loop.submit(() -> SingleUseToken.spend(token, change::run));
     }
 
     @Override
@@ -116,9 +118,9 @@ public final class WebStore implements WebSessions {
         }
         ByteString oldKey = Document.key(previous);
         WebSessionId id = Arguments.present("token", token).id();
-        return core.loop.submit(() -> Token.spend(token, () -> read(oldKey)
+        return core.loop.submit(() -> SingleUseToken.spend(token, () -> read(oldKey)
                 .thenCompose(old -> store(Document.draft(id, old == null ? content : inherit(old.content(), content))))
-                .thenCompose(session -> new Ending(core, Span.of(oldKey)).run().thenApply(count -> session))));
+                .thenCompose(session -> new Ending(core, KeyRange.of(oldKey)).run().thenApply(count -> session))));
     }
 
     private static WebContent inherit(WebContent old, WebContent content) {
@@ -133,7 +135,7 @@ public final class WebStore implements WebSessions {
     @Override
     public CompletableFuture<List<WebSession>> ofUserAsync(String user) {
         ByteString prefix = Document.index(user);
-        return core.loop.submit(() -> core.store.load(Span.prefix(prefix).range()).thenCompose(index -> {
+        return core.loop.submit(() -> core.store.load(KeyRange.prefix(prefix).range()).thenCompose(index -> {
             List<WebSession> sessions = new ArrayList<>();
             CompletableFuture<Void> reads = Futures.done();
             for (int from = 0; from < index.getKvsCount(); from += READS_PER_TXN) {
@@ -159,13 +161,13 @@ public final class WebStore implements WebSessions {
 
     @Override
     public CompletableFuture<Boolean> endAsync(WebSessionId id) {
-        Ending ending = new Ending(core, Span.of(Document.key(id)));
+        Ending ending = new Ending(core, KeyRange.of(Document.key(id)));
         return core.loop.submit(() -> ending.run().thenApply(count -> count > 0));
     }
 
     @Override
     public CompletableFuture<Integer> endAllAsync(String user) {
         Arguments.require(!Arguments.present("user", user).isEmpty(), "the user must not be empty");
-        return core.loop.submit(new Ending(core, Span.prefix(Document.index(user)))::run);
+        return core.loop.submit(new Ending(core, KeyRange.prefix(Document.index(user)))::run);
     }
 }

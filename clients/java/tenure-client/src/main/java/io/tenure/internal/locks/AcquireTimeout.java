@@ -1,0 +1,72 @@
+package io.tenure.internal.locks;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+
+import io.tenure.UnavailableException;
+import io.tenure.internal.net.Cluster;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Loop;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Decides when a lock call gives up. Its timeout ends only the wait for other holders. As long as nobody is known to hold the lock, the
+ * call may take the request timeout.
+ */
+final class AcquireTimeout {
+    /** Completes with the error for the caller. */
+    final CompletableFuture<RuntimeException> exhausted = new CompletableFuture<>();
+
+    private final Loop loop;
+    private @Nullable Supplier<RuntimeException> blocker;
+    private @Nullable RuntimeException outage;
+    private boolean isOver;
+
+    /** The timers end with the call. */
+    AcquireTimeout(Cluster cluster, long timeout, CompletableFuture<Void> cancelled, CompletableFuture<?> call) {
+        loop = cluster.loop;
+        cancelled.thenRun(() -> exhausted.complete(new CancellationException()));
+        isOver = timeout == 0;
+        if (timeout < Clock.FOREVER) {
+            loop.unless(call, timeout, () -> {
+                isOver = true;
+                if (blocker != null) {
+                    exhausted.complete(blocker.get());
+                }
+                // The error of the first request comes a little earlier, and names the cause.
+                loop.unless(call, cluster.timeout + 100 * MILLISECOND - timeout, () -> exhausted.complete(outage != null ? outage
+                        : new UnavailableException("the cluster did not answer in time; check that a majority of the members runs")));
+            });
+        }
+    }
+
+    boolean isOver() {
+        return isOver;
+    }
+
+    /** Notes that someone else holds the lock. */
+    void blocked(Supplier<RuntimeException> error) {
+        blocker = error;
+        if (isOver) {
+            exhausted.complete(error.get());
+        }
+    }
+
+    /** Repeats a request through an outage, until the caller gives up or the check throws. */
+    <T> CompletableFuture<T> persist(Runnable check, Supplier<CompletableFuture<T>> request) {
+        return loop.retry(() -> {
+            if (exhausted.isDone()) {
+                throw exhausted.join();
+            }
+            check.run();
+            return request.get();
+        }, error -> {
+            if (error instanceof UnavailableException) {
+                outage = error;
+            }
+            return error instanceof UnavailableException && !isOver && !exhausted.isDone();
+        });
+    }
+}

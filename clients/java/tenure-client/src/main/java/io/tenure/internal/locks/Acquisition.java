@@ -1,0 +1,149 @@
+package io.tenure.internal.locks;
+
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static java.util.Objects.requireNonNull;
+
+import com.google.protobuf.ByteString;
+import io.tenure.Loss;
+import io.tenure.PermissionException;
+import io.tenure.UnavailableException;
+import io.tenure.etcd.TxnRequest;
+import io.tenure.internal.keys.KeyRange;
+import io.tenure.internal.keys.Ops;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.HeldLease;
+import io.tenure.internal.leases.Hold;
+import io.tenure.internal.net.Errors;
+import io.tenure.internal.net.PendingAttempts;
+import io.tenure.internal.net.Rpc;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Futures;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
+
+/** One caller's pass through the queue of a lock: it enters the queue, waits, holds the lock, and leaves. */
+final class Acquisition {
+    /** How long a caller that has given up waits for its claim to be deleted. */
+    private static final long CLEANUP_WAIT_MAX = 200 * MILLISECOND;
+
+    final Core core;
+    final Hold hold;
+    final LockSpec spec;
+    long acquiredAt;
+
+    private final Session session;
+    private final LocalQueues.QueueSlot slot;
+    private @Nullable Claim claim;
+    private CompletableFuture<?> entry = Futures.done();
+    private @Nullable CompletableFuture<Boolean> left;
+
+    Acquisition(Session session, LockSpec spec) {
+        this.session = session;
+        this.spec = spec;
+        core = session.core;
+        hold = session.lease.hold.newLock(spec.name());
+        slot = session.localQueues.join(spec.names);
+    }
+
+    /** Call this only after the caller has entered the queue. */
+    Claim claim() {
+        return requireNonNull(claim);
+    }
+
+    /** Completes when the lock is held. After an error, it leaves the queue. */
+    CompletableFuture<Acquisition> take(AcquireTimeout acquireTimeout) {
+        CompletableFuture<Void> holds = new CompletableFuture<>();
+        hold.untilEnd(holds, () -> holds.completeExceptionally(hold.error()));
+        Futures.onFailure(holds, error -> hold.lose(Loss.Kind.RELEASED));
+        acquireTimeout.exhausted.thenAccept(holds::completeExceptionally);
+        noteContenders(acquireTimeout);
+        CompletableFuture<QueuePosition> entered = slot.admission(hold, () -> noteContenders(acquireTimeout))
+                .thenCompose(admitted -> enter(acquireTimeout));
+        entry = entered;
+        Futures.forward(entered.thenCompose(position -> {
+            slot.entered(hold);
+            claim().guard();
+            return new Wait(claim(), acquireTimeout, spec.isExclusive()).from(position);
+        }), holds);
+        return Futures.recover(holds.thenApply(done -> this), RuntimeException.class,
+                error -> core.loop.atMost(CLEANUP_WAIT_MAX, leave()).thenCompose(done -> Futures.failed(error)));
+    }
+
+    private void noteContenders(AcquireTimeout acquireTimeout) {
+        ByteString contested = slot.contestedName();
+        if (contested != null && (spec.isExclusive() || !slot.mayUseChild)) {
+            acquireTimeout.blocked(() -> Errors.heldBy("someone else", contested));
+        }
+    }
+
+    private CompletableFuture<QueuePosition> enter(AcquireTimeout acquireTimeout) {
+        noteContenders(acquireTimeout);
+        return acquireTimeout.persist(hold::check, this::agreeOnPermits)
+                .thenCompose(agreed -> acquireTimeout.persist(hold::check, this::owner))
+                .thenCompose(owner -> {
+                    claim = new Claim(core, owner, spec, hold, session.hasManyPendingEntries());
+                    return acquireTimeout.persist(
+                            hold::check, () -> claim().token != 0 ? claim().readPosition() : claim().enter(acquireTimeout.isOver()));
+                });
+    }
+
+    private CompletableFuture<HeldLease> owner() {
+        return Futures.recover(slot.owner(session.lease), PermissionException.class, denied -> {
+            session.refusesChildren |= Errors.isDenied(denied);
+            throw denied;
+        });
+    }
+
+    /** Stores the number of permits, or compares it with the stored one. */
+    private CompletableFuture<Void> agreeOnPermits() {
+        if (spec.permits == 0) {
+            return Futures.done();
+        }
+        return Futures.all(spec.names.stream().map(name -> core.cluster.call(Rpc.TXN, TxnRequest.newBuilder()
+                .addCompare(Ops.createdAt(KeyRange.of(name), 0))
+                .addSuccess(Ops.put(name, Queues.number(spec.permits), 0))
+                .addFailure(Ops.read(name))
+                .build()).thenAccept(response -> {
+                    long stored = response.getSucceeded() ? spec.permits : Queues.numberIn(Ops.found(response, 0));
+                    Arguments.require(stored == spec.permits, "the semaphore " + Arguments.quote(name) + " has " + stored
+                            + " permits, not " + spec.permits + "; use the same number, or resize it");
+                })).collect(Collectors.toList()));
+    }
+
+    /**
+     * Deletes the claim, as soon as its entry has ended. The result is that of the first request, and false if someone else had deleted the
+     * claim. After an error, it continues in the background.
+     */
+    CompletableFuture<Boolean> leave() {
+        if (left == null) {
+            CompletableFuture<Boolean> first = new CompletableFuture<>();
+            left = first;
+            hold.lose(Loss.Kind.RELEASED);
+            Futures.always(entry, () -> deleteClaim(first));
+        }
+        return left;
+    }
+
+    private void deleteClaim(CompletableFuture<Boolean> first) {
+        slot.admitNext();
+        Claim own = claim;
+        if (own == null) {
+            slot.leave(true);
+            first.complete(true);
+            return;
+        }
+        if (!own.entries.isSettled() && own.owner.equals(session.lease)) {
+            spec.names.forEach(name -> session.suspect(name, own.entries));
+        }
+        // A lost session can outlive its deadline by far, because leases do not age while the cluster is down.
+        PendingAttempts deletions = new PendingAttempts();
+        core.loop.retry(() -> own.leave(deletions), error -> {
+            first.completeExceptionally(error);
+            return error instanceof UnavailableException || session.lease.hold.isHeld();
+        }).whenComplete((wasThere, error) -> {
+            slot.leave(error == null && wasThere && own.entries.isSettled());
+            first.complete(wasThere);
+        });
+    }
+}

@@ -1,0 +1,317 @@
+"""Runs a lock call from start to end: enters the queue, waits for the lock, and releases it. Elections use the same
+code.
+"""
+
+import asyncio
+import contextlib
+import dataclasses
+import logging
+import math
+import weakref
+from collections.abc import Callable
+
+from .. import _arguments as arguments
+from .. import _kv as kv
+from .._arguments import Text
+from .._leases.grants import GrantSpec, Leases
+from .._leases.hold import Hold, State
+from .._leases.lease import Lease
+from .._leases.table import end_of, list_all
+from .._net.hedge import PAUSE
+from .._runtime.clock import now
+from .._runtime.log import log
+from .._runtime.runner import Work
+from .._watch import Watches
+from .._wire import etcd
+from .._wire import leases as wire
+from ..errors import (
+    Cause,
+    LeaseLost,
+    LeaseNotFound,
+    LockLost,
+    LockTimeout,
+    Loss,
+    PermissionDenied,
+    StoreFull,
+    TenureError,
+    Unavailable,
+)
+from . import queue
+from .claim import Claim, PassedOver, timed_out, timeout_at
+from .local_queue import LocalQueue, LocalQueues
+from .queue import Request
+
+# How long the end of a client waits for its revokes, and a loss for its cause. Neither is necessary for safety.
+CLEANUP_TIMEOUT = 2.0
+# The pause before a candidate tries again after an error.
+CAMPAIGN_PAUSE = 0.5
+WARNING_INTERVAL = 30
+
+_AT_RISK = Loss(Cause.UNANSWERED, "only a third of the TTL is left")
+
+
+@dataclasses.dataclass(eq=False)
+class Acquisition:
+    """The claim of one lock call. Its key is on the session or on a child."""
+
+    session: Lease
+    local_queue: LocalQueue
+    claim: Claim | None = None
+    owns_session: bool = False
+    holder_count: int = 0
+
+
+class Entry(Hold):
+    """One holder of a claim. Re-entry adds another one, and the last one leaves the queue."""
+
+    def __init__(self, acquisition: Acquisition, claim: Claim, again: Callable[[float], Work["Entry"]]) -> None:
+        super().__init__(claim)
+        self.acquisition = acquisition
+        self.claim = claim
+        # Repeats the call that made this entry, with the time that is left of its timeout.
+        self.again = again
+        self.is_released = False
+        acquisition.holder_count += 1
+
+    def check(self) -> None:
+        if loss := self.loss():
+            raise self.claim.error(loss)
+
+    async def reenter(self) -> "Entry":
+        self.check()
+        return Entry(self.acquisition, self.claim, lambda _: self.reenter())
+
+    async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
+        self.check()
+        return await self.claim.txn(request)
+
+    async def proclaim(self, value: Text) -> None:
+        put = kv.Put(self.claim.key, arguments.candidate(value), lease=self.claim.lease.id)
+        self.check()
+        await self.claim.txn(kv.txn([], [put]), with_id=True)
+
+    async def choose_next(self, value: Text) -> None:
+        self.check()
+        await self.claim.choose_next(arguments.candidate(value))
+
+
+class Term(Entry):
+    """A leadership that is lost once its lease is at risk. Its work then has time to stop before another one starts."""
+
+    @property
+    def risk_margin(self) -> float:
+        return 0
+
+    def loss(self) -> Loss | None:
+        if not super().loss() and self.claim.state() is State.AT_RISK:
+            self._settle(_AT_RISK)
+        return super().loss()
+
+    def remaining(self) -> float:
+        return 0 if self.loss() else max(0, self.claim.remaining() - self.claim.risk_margin)
+
+
+class Locks:
+    def __init__(self, watches: Watches, leases: Leases) -> None:
+        self._watches = watches
+        self._leases = leases
+        self._cluster = watches.cluster
+        self._local_queues = LocalQueues(watches)
+        # A program may drop its handle and still hold the lock. The watch of the claim then keeps it, and its local queue.
+        self._local_queues_in_use: weakref.WeakKeyDictionary[Claim, LocalQueue] = weakref.WeakKeyDictionary()
+
+    async def take(self, session: Lease, request: Request) -> Entry:
+        acquisition, claim = await self._acquire(session, request, now() + request.timeout)
+        return Entry(acquisition, claim, lambda left: self.take(session, dataclasses.replace(request, timeout=left)))
+
+    async def take_alone(
+        self, grant_spec: Callable[[], GrantSpec], request: Request, kind: type[Entry] = Entry
+    ) -> Entry:
+        """Takes a lock with a session of its own. It replaces a session that an outage has cost."""
+        end = now() + request.timeout
+        while True:
+            session = await self._open_session(grant_spec, end)
+            try:
+                acquisition, claim = await self._acquire(session, request, end)
+                break
+            except LeaseLost as error:
+                try:
+                    loss = await self._explain(error.loss, session, None)
+                finally:
+                    self._leases.give_up([session])
+                if loss.cause not in (Cause.UNANSWERED, Cause.EXPIRED) or now() >= end:
+                    raise
+            except BaseException:
+                self._leases.give_up([session])
+                raise
+        acquisition.owns_session = True
+        return kind(
+            acquisition, claim, lambda left: self.take_alone(grant_spec, dataclasses.replace(request, timeout=left))
+        )
+
+    async def _open_session(self, grant_spec: Callable[[], GrantSpec], end: float) -> Lease:
+        while True:
+            try:
+                return await self._leases.hold(grant_spec())
+            except Unavailable:
+                # With wrong endpoints, a call without a timeout must not wait forever.
+                if now() >= end or (end == math.inf and not self._cluster.has_answered):
+                    raise
+
+    async def campaign(self, grant_spec: Callable[[], GrantSpec], request: Request) -> Entry:
+        """Waits until this process leads. Only errors that no retry can mend end the wait."""
+        quiet_until = 0.0
+        while True:
+            try:
+                term = await self.take_alone(grant_spec, request, Term)
+                if not term.loss():
+                    return term
+                await self.release(term)
+            except (Unavailable, LeaseLost, LeaseNotFound, StoreFull) as error:
+                if now() > quiet_until:
+                    log(logging.WARNING, "cannot campaign for %s, trying again: %s", request.title, error)
+                    quiet_until = now() + WARNING_INTERVAL
+            await asyncio.sleep(CAMPAIGN_PAUSE)
+
+    async def _acquire(self, session: Lease, request: Request, end: float) -> tuple[Acquisition, Claim]:
+        """Waits until it holds the lock. After any error or a cancellation, it leaves the queue."""
+        while True:
+            local_queue = self._local_queues.of(session, request.name)
+            if local_queue.contender_count and request.is_exclusive and now() >= end:
+                raise timed_out(request)
+            acquisition = Acquisition(session, local_queue)
+            local_queue.contender_count += 1
+            queueing = self._cluster.runner.try_later(self._queue(acquisition, request, end))
+            losing = self._cluster.runner.spawn(session.lost())
+            try:
+                await asyncio.wait([queueing, losing], return_when=asyncio.FIRST_COMPLETED)
+                if not queueing.done():
+                    raise LockLost(request.title, losing.result())
+                claim = queueing.result()
+                if loss := claim.loss():
+                    raise claim.error(loss)
+                self._local_queues_in_use[claim] = local_queue
+                return acquisition, claim
+            except BaseException as error:
+                queueing.cancel()
+                leaving = self._leave(acquisition, queueing)
+                if isinstance(error, LockTimeout | PassedOver):
+                    await asyncio.wait([leaving], timeout=self._cluster.timeout)
+                if isinstance(error, LeaseNotFound):
+                    self._leases.renewer.lose([session], Loss(Cause.ENDED))
+                    raise LockLost(request.title, Loss(Cause.ENDED)) from None
+                if not isinstance(error, PassedOver):
+                    raise
+            finally:
+                losing.cancel()
+
+    async def _queue(self, acquisition: Acquisition, request: Request, end: float) -> Claim:
+        async def retry(step: Callable[[], Work[None]]) -> None:
+            while True:
+                try:
+                    return await step()
+                except Unavailable:
+                    if now() >= end:
+                        raise
+                await asyncio.sleep(PAUSE)
+
+        async def enter() -> None:
+            if loss := acquisition.session.loss():
+                raise LockLost(request.title, loss)
+            if not acquisition.claim:
+                if request.permits:
+                    await queue.check_permits(self._cluster, request)
+                lease = (
+                    acquisition.session
+                    if acquisition.local_queue.take_key()
+                    else await self._child(acquisition.session)
+                )
+                if lease is None:
+                    return
+                acquisition.claim = Claim(self._watches, lease, request)
+            await acquisition.claim.enter(only_if_free=now() >= end)
+
+        entry_mutex = acquisition.local_queue.entry_mutex
+        # A shared request that does not want to wait may still be granted after those before it have entered.
+        async with timeout_at(request, end if request.is_exclusive else max(end, now() + self._cluster.timeout)):
+            await entry_mutex.__aenter__()
+        try:
+            await retry(enter)
+        finally:
+            entry_mutex.leave()
+        if not acquisition.claim:
+            async with timeout_at(request, end):
+                await acquisition.local_queue.wait_for_key()
+                acquisition.claim = Claim(self._watches, acquisition.session, request)
+            await retry(enter)
+        claim = acquisition.claim
+        await retry(lambda: claim.wait(end))
+        return claim
+
+    async def _child(self, session: Lease) -> Lease | None:
+        """A session from before `auth enable` belongs to no user, so it gets no children."""
+        new = wire.NewLease(holder=session.holder, forget=True, reserved=session.is_reserved)
+        try:
+            return await self._leases.hold(GrantSpec(new, session, is_watched=True))
+        except PermissionDenied:
+            return None
+
+    def _leave(self, acquisition: Acquisition, queueing: asyncio.Task[Claim] | None = None) -> asyncio.Task[bool]:
+        """Starts to delete the key. The task returns false if someone else has deleted it."""
+
+        async def leave() -> bool:
+            if queueing:
+                await asyncio.wait([queueing])
+            if not (claim := acquisition.claim):
+                return True
+            claim.end(Loss(Cause.RELEASED))
+            if claim.lease is acquisition.session:
+                return await acquisition.local_queue.return_key(claim)
+            try:
+                await claim.entered()
+                return await claim.delete()
+            finally:
+                self._leases.give_up([claim.lease])
+
+        acquisition.local_queue.contender_count -= 1
+        return self._cluster.runner.try_later(leave())
+
+    async def release(self, entry: Entry) -> None:
+        """Raises if the lock was lost before. If no member answers, the deletion goes on in the background."""
+        if entry.is_released:
+            return
+        acquisition, was_lost = entry.acquisition, entry.loss() is not None
+        entry.is_released = True
+        entry.end(Loss(Cause.RELEASED))
+        acquisition.holder_count -= 1
+        is_last = acquisition.holder_count == 0
+        try:
+            if is_last:
+                entry.claim.end(Loss(Cause.RELEASED))
+                leaving = self._leave(acquisition)
+                await asyncio.wait([leaving], timeout=CLEANUP_TIMEOUT if was_lost else self._cluster.timeout)
+                if not was_lost and leaving.done() and not leaving.result():
+                    was_lost, entry.ended = True, Loss(Cause.UNCLAIMED)
+            loss = await self.explain(entry, acquisition.session) if was_lost else None
+        finally:
+            if is_last and acquisition.owns_session:
+                self._leases.give_up([acquisition.session])
+        if loss:
+            raise entry.claim.error(loss)
+
+    async def explain(self, hold: Hold, session: Lease) -> Loss | None:
+        """The loss, with the cause that the cluster has recorded if it answers soon."""
+        loss = hold.loss()
+        return loss and await self._explain(loss, session, hold.claim if isinstance(hold, Entry) else None)
+
+    async def _explain(self, loss: Loss, session: Lease, claim: Claim | None) -> Loss:
+        if loss.cause in (Cause.ENDED, Cause.UNCLAIMED, Cause.UNANSWERED):
+            with contextlib.suppress(TenureError, TimeoutError):
+                async with asyncio.timeout(CLEANUP_TIMEOUT):
+                    for ended in await list_all(self._cluster, wire.ListRequest(ids=[session.id], ended=True)):
+                        # This client releases a lease only after the loss.
+                        if not ended.end.released:
+                            return Loss(end_of(ended).cause, ended.end.reason or loss.detail)
+                    if claim and loss.cause is Cause.UNCLAIMED:
+                        return Loss(loss.cause, await claim.break_reason())
+        return loss
