@@ -4,6 +4,7 @@ import base64
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+
 from apiserver import ApiServer
 from cluster import Cluster, members
 from kubeadm import Kubeadm
