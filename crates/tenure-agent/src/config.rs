@@ -188,7 +188,8 @@ impl ConfigSet {
             txn.then(Get::new(KeyRange::between(format!("{prefix}{low}"), end)).keys_only())
         });
         let response = client.txn(read).await?;
-        let (versions, overrides) = (names(records(&response, 0), 1), names(records(&response, 1), 2));
+        let versions = names(records(&response, 0), 1);
+        let overrides = names(records(&response, 1), 2);
         let (mut newest, mut counts) = (HashMap::<_, u64>::new(), HashMap::<_, usize>::new());
         for (set, version) in versions.iter().filter_map(|name| name.split_once('/')) {
             let newest = newest.entry(set).or_default();
@@ -337,7 +338,8 @@ impl ConfigSet {
     /// Deletes the set and its overrides, but not its history. If the user [may read all sets](ConfigSet::may_read_all), this fails while
     /// another set extends it.
     pub async fn delete(&self, by: &Author) -> Result<u64, ConfigError> {
-        let (sees_children, user) = (ConfigSet::may_read_all(&self.client).await?, self.user().await?);
+        let sees_children = ConfigSet::may_read_all(&self.client).await?;
+        let user = self.user().await?;
         loop {
             let unchanged = if sees_children { self.while_not_extended().await? } else { Txn::new() };
             let stored = self.stored().await?;
@@ -395,7 +397,8 @@ impl ConfigSet {
         let Version { items, forgotten, .. } = self.at(version).await?;
         let Some(old) = items else { return Err(ConfigError::Deletion { set: self.name.clone(), version }) };
         self.replace(by, |current| {
-            let (mut old, current) = (old.clone(), current.unwrap_or_default());
+            let mut old = old.clone();
+            let current = current.unwrap_or_default();
             for item in &forgotten {
                 if let (Some(path), Some(value)) = (find(&current, item), get(&current, item)) {
                     assign(&mut old, &path, value.clone());
@@ -409,7 +412,8 @@ impl ConfigSet {
     /// Removes an item, such as a password, from all versions of the history. Returns how many contained it, and the revision after that. Until
     /// the history before this revision is compacted, the server still returns the old values to requests for old revisions.
     pub async fn forget(&self, item: &str) -> Result<(usize, i64), ConfigError> {
-        let (mut count, mut revision) = (0, 0);
+        let mut count = 0;
+        let mut revision = 0;
         for version in self.stored().await?.versions {
             let key = version_key(&self.name, version);
             while let Some(kv) = self.client.get(Get::key(key.clone())).await?.kvs.into_iter().next() {
@@ -421,7 +425,8 @@ impl ConfigSet {
                 let unchanged = Txn::new().when(Compare::mod_revision(key.clone()).equal(kv.mod_revision));
                 let done = self.client.txn(unchanged.then(Put::new(key.clone(), encode(&entry)))).await?;
                 if done.succeeded {
-                    (count, revision) = (count + 1, done.header.map_or(0, |header| header.revision));
+                    count += 1;
+                    revision = done.header.map_or(0, |header| header.revision);
                 }
             }
         }

@@ -285,7 +285,8 @@ impl Services {
         checks: impl Iterator<Item = (CheckSpec, Option<&'a Arc<Reach>>)>,
     ) -> Result<Prepared, ServiceError> {
         let name = InstanceName::new(&service.name, &service.id())?;
-        let (supervisor, tls) = (&self.supervisor, &self.tls);
+        let supervisor = &self.supervisor;
+        let tls = &self.tls;
         let mut probes = Vec::new();
         for (spec, reach) in checks {
             let defaults = Defaults { address: &service.address, port: service.port, supervisor, tls, reach };
@@ -353,7 +354,8 @@ impl Services {
         };
         publish(&checks);
         let tasks = checks.tasks.iter().map(Arc::downgrade).collect();
-        let (outcomes, (stop, mut stopped)) = (Outcomes(checks.verdicts.clone()), oneshot::channel());
+        let outcomes = Outcomes(checks.verdicts.clone());
+        let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
             loop {
                 tokio::select! {

@@ -34,7 +34,8 @@ pub async fn run(bench: &args::Cache, targets: &[Rc<Target>], progress: &Progres
     let mut all = Vec::new();
     for target in targets {
         progress.say(format!("{}: writing below {} caches and watchers", target.name, bench.caches));
-        let (writer, prefix) = (target.client(), target.family(CACHED).0);
+        let writer = target.client();
+        let prefix = target.family(CACHED).0;
         let has_caches = match writer.allow_caches(prefix.clone()).await {
             Err(error) if error.needs_upgrade() && !all.is_empty() => false,
             allowed => allowed.map(|()| true)?,
@@ -54,7 +55,8 @@ async fn measure(
     has_caches: bool,
     progress: &Progress,
 ) -> Result<Figures> {
-    let (mut caches, mut watchers) = (Vec::new(), Vec::new());
+    let mut caches = Vec::new();
+    let mut watchers = Vec::new();
     let writer = target.client();
     for number in 0..KEY_COUNT {
         writer.put(Put::new(target.key(CACHED, number), "")).await?;
@@ -72,11 +74,16 @@ async fn measure(
             );
         }
     }
-    let (mut cached, mut watched, mut other) = (Histogram::new(), Histogram::new(), Histogram::new());
-    let (end, mut stale) = (clock::now_ns() + clock::nanos(bench.duration), 0_u32);
+    let mut cached = Histogram::new();
+    let mut watched = Histogram::new();
+    let mut other = Histogram::new();
+    let end = clock::now_ns() + clock::nanos(bench.duration);
+    let mut stale = 0_u32;
     while clock::now_ns() < end {
         let key = |family| target.key(family, watched.count() % KEY_COUNT);
-        let (cached_key, watched_key, other_key) = (key(CACHED), key(WATCHED), key(OTHER));
+        let cached_key = key(CACHED);
+        let watched_key = key(WATCHED);
+        let other_key = key(OTHER);
         if has_caches {
             let revision = put(&writer, &cached_key, &mut cached).await?;
             for cache in &caches {
@@ -128,7 +135,8 @@ async fn last_event(watchers: &mut [Watcher]) -> Result<u64, tenure_client::Clie
 /// The mean time of a read.
 async fn read_ns(target: &Target, cache: &Cache, total_ns_max: u64) -> Result<f64> {
     let keys: Vec<_> = (0..KEY_COUNT).map(|number| target.key(CACHED, number)).collect();
-    let (mut total_ns, mut count) = (0, 0);
+    let mut total_ns = 0;
+    let mut count = 0;
     while count < READ_COUNT && total_ns < total_ns_max {
         let begun = clock::now_ns();
         for key in &keys {

@@ -85,10 +85,12 @@ async fn run_together(
     }
     let usages = || targets.iter().map(|target| target.usage()).collect::<Result<Vec<_>>>();
     let without_clients = usages()?;
-    let (mut clients, mut seen) = (Vec::new(), Vec::new());
+    let mut clients = Vec::new();
+    let mut seen = Vec::new();
     for target in targets {
         progress.say(format!("connecting {} clients to {}", bench.clients, target.name));
-        let (tally, progress) = (RefCell::new(Tally::new()), Rc::clone(progress));
+        let tally = RefCell::new(Tally::new());
+        let progress = Rc::clone(progress);
         let of_target = Rc::new(Seen { tally, lost: Cell::new(0), progress });
         for number in 0..bench.clients {
             clients.push(Client::connect(bench, target, number, &of_target).await?);
@@ -97,8 +99,10 @@ async fn run_together(
     }
     let granted: Vec<_> = clients.iter().map(|client| (client.lease.clone(), client.ids.clone())).collect();
 
-    let (begun, period_ns) = (clock::now_ns(), clock::nanos(bench.ttl / 3).max(1));
-    let (mut running, mut dues_ns) = (JoinSet::new(), Vec::new());
+    let begun = clock::now_ns();
+    let period_ns = clock::nanos(bench.ttl / 3).max(1);
+    let mut running = JoinSet::new();
+    let mut dues_ns = Vec::new();
     let grants = Rc::new(Semaphore::new(GRANTS_IN_FLIGHT_MAX));
     for (number, client) in clients.into_iter().enumerate() {
         let due_ns = Rc::new(Cell::new(begun + scattered(number as u64) % period_ns));
@@ -277,7 +281,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_period_waits_up_to_one_ttl_for_renewals_that_are_due() {
         for (answered_s, expected_s) in [(1, 2), (4, 4), (60, 12)] {
-            let (dues_ns, begun) = ([Rc::new(Cell::new(0))], Instant::now());
+            let dues_ns = [Rc::new(Cell::new(0))];
+            let begun = Instant::now();
             let client = async {
                 sleep(Duration::from_secs(answered_s)).await;
                 dues_ns[0].set(u64::MAX);

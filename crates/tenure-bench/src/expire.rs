@@ -42,7 +42,8 @@ pub async fn run(
 }
 
 async fn expire(bench: &args::Expire, target: &Rc<Target>, progress: &Rc<Progress>) -> Result<Figures> {
-    let (name, leases) = (&target.name, bench.leases);
+    let name = &target.name;
+    let leases = bench.leases;
     let holder = LeaseHolder::start(target, progress, leases).await?;
     progress.say(format!("{name}: granting {leases} leases with one key each"));
     let (puts, before);
@@ -89,7 +90,8 @@ async fn grant_apart(holder: &Rc<LeaseHolder>, bench: &args::Expire, apart: Dura
         let jitter = (f64::from(number) * 0.618_033_988_75).fract() - 0.5;
         let at = (f64::from(number) + 1.0 + jitter) * clock::nanos(apart) as f64;
         clock::sleep_until(begun + at as u64).await;
-        let (holder, ttl) = (Rc::clone(holder), bench.ttl);
+        let holder = Rc::clone(holder);
+        let ttl = bench.ttl;
         grants.spawn_local(async move { holder.grant(number, ttl).await });
         while let Some(ended) = grants.try_join_next() {
             ended??;
@@ -121,7 +123,8 @@ impl Puts {
     /// The first put is sent at `begin_ns`.
     pub fn start(target: &Target, per_s: u32, begin_ns: u64) -> io::Result<Puts> {
         let keys = (0..100).map(|number| target.key("other", number)).collect();
-        let (stop, client) = (Arc::new(AtomicBool::new(false)), target.client());
+        let stop = Arc::new(AtomicBool::new(false));
+        let client = target.client();
         let stopped = Arc::clone(&stop);
         let thread = thread::Builder::new().name("puts".to_owned()).spawn(move || {
             if per_s == 0 {
@@ -150,18 +153,21 @@ async fn put_steadily(
     begin_ns: u64,
     stop: &AtomicBool,
 ) -> Result<Answered> {
-    let (mut latency, mut errors) = (Histogram::new(), 0);
+    let mut latency = Histogram::new();
+    let mut errors = 0;
     let mut record = |answered: Result<Option<u64>, JoinError>| match answered {
         Ok(Some(nanos)) => latency.record(nanos),
         _ => errors += 1,
     };
-    let (mut puts, mut due) = (JoinSet::new(), begin_ns);
+    let mut puts = JoinSet::new();
+    let mut due = begin_ns;
     for key in keys.iter().cycle() {
         clock::sleep_until(due).await;
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let (mut kv, key) = (kv.clone(), key.clone());
+        let mut kv = kv.clone();
+        let key = key.clone();
         puts.spawn_local(async move {
             let put = PutRequest { key, value: Bytes::from_static(b"x"), ..PutRequest::default() };
             kv.put(put).await.ok().map(|_| clock::now_ns() - due)

@@ -81,7 +81,9 @@ impl Queue {
         });
         let mut tasks = JoinSet::new();
         for number in 1..=waiters {
-            let (shared, locks, request) = (Rc::clone(&shared), target.locks(number as usize), lock(number));
+            let shared = Rc::clone(&shared);
+            let locks = target.locks(number as usize);
+            let request = lock(number);
             tasks.spawn_local(async move { shared.contend(locks, request).await });
         }
         let queue = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
@@ -115,7 +117,8 @@ pub async fn run(
     targets: &[Rc<Target>],
     progress: &Rc<Progress>,
 ) -> Result<Vec<Figures>> {
-    let (load, leases) = (&bench.load, u64::from(waiters) + 1);
+    let load = &bench.load;
+    let leases = u64::from(waiters) + 1;
     let queues: Vec<RefCell<Option<Queue>>> = targets.iter().map(|_| RefCell::default()).collect();
     for target in targets {
         progress.say(format!("{}: granting leases to {waiters} clients", target.name));

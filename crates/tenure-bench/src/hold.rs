@@ -59,7 +59,8 @@ pub async fn sample_memory(target: &Target) -> Result<MemoryUsage> {
 }
 
 async fn hold(bench: &args::Hold, target: &Rc<Target>, progress: &Rc<Progress>) -> Result<Figures> {
-    let (name, leases) = (&target.name, u64::from(bench.leases));
+    let name = &target.name;
+    let leases = u64::from(bench.leases);
     let sampling_s = (COOL_DOWN + MEMORY_SAMPLING_TIME).as_secs();
     progress.say(format!("{name}: writing {leases} keys without leases"));
     fill(target, progress, &Call::PutPlain { from: leases }, 0, leases.max(FIRST_KEYS_MIN), IN_FLIGHT)
@@ -110,7 +111,9 @@ async fn hold(bench: &args::Hold, target: &Rc<Target>, progress: &Rc<Progress>) 
 
     holder.stop().await?;
     progress.say(format!("{name}: waiting for {leases} leases to expire"));
-    let (before, begun, ended) = (target.usage()?, clock::now_ns(), holder.ended());
+    let before = target.usage()?;
+    let begun = clock::now_ns();
+    let ended = holder.ended();
     holder.wait_for_ends(holder.ttl() + bench.wait).await?;
     let cpu = target.usage()? - before;
     let seconds = (clock::now_ns() - begun) as f64 / 1e9;

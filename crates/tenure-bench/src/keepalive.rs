@@ -132,7 +132,8 @@ pub async fn run(
         for number in 0..streams {
             let ids = |number: u64| target.first_lease + (leases * number / streams) as i64;
             let window = (load.in_flight as usize / streams as usize).max(1);
-            let (client, leases) = (target.lease(number as usize), ids(number)..ids(number + 1));
+            let client = target.lease(number as usize);
+            let leases = ids(number)..ids(number + 1);
             let renewer = Renewer::open(client, bench.stream_per_renewal, leases, window).await?;
             of_target.push(Some(renewer));
         }

@@ -165,7 +165,8 @@ impl LeaseHolder {
 
     /// Grants one lease and puts its key.
     pub async fn grant(&self, number: u32, ttl: Duration) -> Result<()> {
-        let (target, connection) = (&self.target, number as usize);
+        let target = &self.target;
+        let connection = number as usize;
         let request = LeaseGrantRequest { ttl: whole_seconds(ttl), id: self.id(number) };
         let sent = clock::now_ns();
         let granted = target.lease(connection).lease_grant(request).await?.into_inner();
@@ -195,7 +196,8 @@ impl LeaseHolder {
         let next = Rc::new(Cell::new(1));
         let mut workers = JoinSet::new();
         for _ in 0..GRANTS_IN_FLIGHT {
-            let (holder, next) = (Rc::clone(self), Rc::clone(&next));
+            let holder = Rc::clone(self);
+            let next = Rc::clone(&next);
             workers.spawn_local(async move {
                 while (next.get() as usize) < holder.leases.len() {
                     let number = next.replace(next.get() + 1);
@@ -291,7 +293,9 @@ impl LeaseHolder {
     /// Spreads the renewals evenly, regardless of when the leases were granted, and resets the counters. No lease waits
     /// longer than two thirds of its TTL.
     pub fn spread_evenly(&self) {
-        let (now, period_ns, count) = (clock::now_ns(), self.period_ns(), self.leases.len() as u64);
+        let now = clock::now_ns();
+        let period_ns = self.period_ns();
+        let count = self.leases.len() as u64;
         let due = |number: u32| (now + u64::from(number) * period_ns / count, number);
         *self.due.borrow_mut() = (0..self.leases.len() as u32).map(due).collect();
         self.behind_max_ns.set(0);
@@ -368,7 +372,8 @@ impl LeaseHolder {
     /// Figures on how the leases expired. Leases that were lost before do not count.
     pub fn ending_figures(&self, figures: &mut Figures) {
         let ttl_ns = self.ttl_ns.get();
-        let (mut early, mut ended) = (0_u32, 0_u32);
+        let mut early = 0_u32;
+        let mut ended = 0_u32;
         let mut late = Histogram::new();
         let held = || self.leases.iter().filter(|lease| !lease.lost.get());
         for lease in held().filter(|lease| lease.ended_ns.get() != 0) {

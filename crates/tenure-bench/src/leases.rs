@@ -105,13 +105,16 @@ async fn hold(
     progress.say(format!("{name}: holding {count} leases for {} s", HOLDING.as_secs()));
     // The first round is not measured, because the server is still busy with the grants.
     held.renew_until(clock::now_ns() + held.period_ns()).await?;
-    (held.renewals, held.behind_max_ns) = (0, 0);
-    let (begun, before) = (clock::now_ns(), target.usage()?);
+    held.renewals = 0;
+    held.behind_max_ns = 0;
+    let begun = clock::now_ns();
+    let before = target.usage()?;
     let end = begun + clock::nanos(HOLDING);
     held.renew_until(end - clock::nanos(MEMORY_SAMPLING_TIME)).await?;
     let (full, renewed) = tokio::join!(sample_memory(target), held.renew_until(end));
     let full = renewed.and(full)?;
-    let (seconds, cpu) = ((clock::now_ns() - begun) as f64 / 1e9, target.usage()? - before);
+    let seconds = (clock::now_ns() - begun) as f64 / 1e9;
+    let cpu = target.usage()? - before;
 
     figures.set("leases", f64::from(count));
     figures.set("renewals", held.renewals as f64);
@@ -142,7 +145,8 @@ async fn renew(target: &Target, progress: &Progress, calls: &mut Calls, figures:
     }
     let mut next = messages.iter().cycle();
     let mut renew_for = async |duration| {
-        let (begun, mut renewals) = (clock::now_ns(), 0);
+        let begun = clock::now_ns();
+        let mut renewals = 0;
         while clock::now_ns() < begun + clock::nanos(duration) {
             ensure!(calls.answer().await? == 0, "leases were lost although they were renewed all the time");
             let message = next.next().expect("there are messages, and they are repeated");
@@ -234,7 +238,8 @@ impl<'a> Held<'a> {
         count: u32,
         ttl: Duration,
     ) -> Result<Held<'a>> {
-        let (lists, due) = (Vec::new(), VecDeque::new());
+        let lists = Vec::new();
+        let due = VecDeque::new();
         let mut held = Held { calls, progress, ttl, lists, due, renewals: 0, behind_max_ns: 0 };
         for first in (0..count).step_by(LEASES_PER_REQUEST_MAX) {
             let ids = held.calls.grant((count - first).min(LEASES_PER_REQUEST_MAX as u32), ttl, 0).await?;

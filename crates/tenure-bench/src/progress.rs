@@ -55,7 +55,8 @@ impl Progress {
     }
 
     fn write(&self) {
-        let (count, now) = (self.count.get(), clock::now_ns());
+        let count = self.count.get();
+        let now = clock::now_ns();
         let (before, then) = self.shown.replace((count, now));
         let mut line = self.what.borrow().clone();
         if count > before && now > then {

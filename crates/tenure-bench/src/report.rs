@@ -298,7 +298,8 @@ mod tests {
 
     #[test]
     fn the_table_shows_both_servers_and_what_is_missing() {
-        let (heading, rows) = (document().rows().0.join("|"), document().rows().1);
+        let heading = document().rows().0.join("|");
+        let rows = document().rows().1;
         assert_eq!(heading, "|tenure|etcd|ratio");
         assert_eq!(rows[0], ["operations", "2,000,000", "500,000", ""]);
         assert_eq!(rows[1], ["latency p99, ms", "-", "4.000", ""]);

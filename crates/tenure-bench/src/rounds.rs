@@ -105,7 +105,8 @@ impl Measured {
         work: impl Future<Output = Result<Tally>>,
     ) -> Result<()> {
         let own_pid = [std::process::id()];
-        let (before, own_before) = (target.usage()?, Usage::of(&own_pid)?);
+        let before = target.usage()?;
+        let own_before = Usage::of(&own_pid)?;
         self.started.get_or_insert_with(|| before.clone());
         let begun = clock::now_ns();
         let tally = work.await?;
@@ -193,10 +194,13 @@ pub async fn together(
 ) -> Result<Vec<Measured>> {
     let usages = || targets.iter().map(|target| target.usage()).collect::<Result<Vec<Usage>>>();
     let own_pid = [std::process::id()];
-    let (before, own_before, begun) = (usages()?, Usage::of(&own_pid)?, clock::now_ns());
+    let before = usages()?;
+    let own_before = Usage::of(&own_pid)?;
+    let begun = clock::now_ns();
     let tallies = work.await?;
     let seconds = (clock::now_ns() - begun) as f64 / 1e9;
-    let (after, own_cpu) = (usages()?, (Usage::of(&own_pid)? - own_before) / targets.len() as u32);
+    let after = usages()?;
+    let own_cpu = (Usage::of(&own_pid)? - own_before) / targets.len() as u32;
     let measured = |(tally, (before, after)): (Tally, (Usage, Usage))| Measured {
         tally,
         seconds,
@@ -214,7 +218,8 @@ mod tests {
 
     #[test]
     fn tallies_add_up_and_keep_the_first_error() {
-        let (mut all, mut one) = (Tally::new(), Tally::new());
+        let mut all = Tally::new();
+        let mut one = Tally::new();
         all.done(1_000);
         one.done(3_000);
         one.failed("first");

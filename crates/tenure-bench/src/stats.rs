@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn histograms_add_up() {
-        let (mut all, mut one) = (Histogram::new(), Histogram::new());
+        let mut all = Histogram::new();
+        let mut one = Histogram::new();
         all.record(10);
         one.record(1_000_000);
         all.add(&one);

@@ -70,7 +70,8 @@ impl Target {
         if let [first, second] = &mut targets[..]
             && first.name == second.name
         {
-            (first.name, second.name) = (format!("{} (1)", first.name), format!("{} (2)", second.name));
+            first.name = format!("{} (1)", first.name);
+            second.name = format!("{} (2)", second.name);
         }
         Ok(targets)
     }
@@ -207,10 +208,8 @@ impl Target {
     /// Deletes all keys of this run. If the run was cancelled, some writes may still arrive on other connections. Then
     /// this repeats the delete until it finds no keys.
     pub async fn clean_up(&self, was_cut_off: bool) -> Result<()> {
-        let (key, range_end) = (
-            Bytes::from(self.prefix.clone()),
-            Bytes::from(format!("{}0", self.prefix.trim_end_matches('/'))),
-        );
+        let key = Bytes::from(self.prefix.clone());
+        let range_end = Bytes::from(format!("{}0", self.prefix.trim_end_matches('/')));
         let request = DeleteRangeRequest { key, range_end, prev_kv: false };
         loop {
             let removed = self.kv(0).delete_range(request.clone()).await;

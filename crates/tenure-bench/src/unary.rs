@@ -289,7 +289,8 @@ fn what(bench: &Bench) -> Option<(&Load, Option<&Data>, Call)> {
             (&it.load, Some(&it.data), call)
         }
         Bench::Range(it) => {
-            let (keys, span) = (it.data.keys.max(it.span), it.span);
+            let keys = it.data.keys.max(it.span);
+            let span = it.span;
             let call = Call::Read { keys, span, serializable: it.serializable };
             (&it.load, Some(&it.data), call)
         }
@@ -338,7 +339,8 @@ pub async fn run(bench: &Bench, targets: &[Rc<Target>], progress: &Rc<Progress>)
         round,
         async |side, round: Round| {
             let Bench::Revoke(revoke) = bench else { return Ok(()) };
-            let (target, from) = (&targets[side], next[side].get());
+            let target = &targets[side];
+            let from = next[side].get();
             let grant = Call::Grant { ttl: Duration::from_secs(600) };
             fill(target, progress, &grant, from, round.count, load.in_flight).await?;
             let keys_per_lease = u64::from(revoke.attached_keys);
@@ -403,7 +405,9 @@ async fn at_rate(
             let first_ns =
                 begun + interval_ns.min(clock::nanos(round.duration)) * side as u64 / targets.len() as u64;
             let pace = Pace { in_flight: load.in_flight, first_ns, interval_ns };
-            let (target, progress, call) = (Rc::clone(target), Rc::clone(progress), call.clone());
+            let target = Rc::clone(target);
+            let progress = Rc::clone(progress);
+            let call = call.clone();
             sides.spawn_local(
                 async move { (side, call_at(&target, &progress, &call, from, pace, round).await) },
             );

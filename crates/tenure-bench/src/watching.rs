@@ -89,9 +89,11 @@ async fn watch(bench: &args::Watch, target: &Target, seen: &Rc<Seen>) -> Result<
 /// Puts at the requested rate, then waits for the events.
 async fn put_at_rate(bench: &args::Watch, target: &Rc<Target>, seen: &Seen, round: Round) -> Result<Tally> {
     let interval_ns = 1_000_000_000 * u64::from(bench.watchers) / u64::from(bench.events);
-    let (begun, failed) = (clock::now_ns(), Rc::new(Cell::new(0_u64)));
+    let begun = clock::now_ns();
+    let failed = Rc::new(Cell::new(0_u64));
     let end = begun + clock::nanos(round.duration);
-    let (mut due, mut puts) = (begun, JoinSet::new());
+    let mut due = begun;
+    let mut puts = JoinSet::new();
     let mut count = 0_u64;
     while due < end {
         clock::sleep_until(due).await;
@@ -103,7 +105,8 @@ async fn put_at_rate(bench: &args::Watch, target: &Rc<Target>, seen: &Seen, roun
             value: value.freeze(),
             ..PutRequest::default()
         };
-        let (mut kv, failed) = (target.kv(count as usize), Rc::clone(&failed));
+        let mut kv = target.kv(count as usize);
+        let failed = Rc::clone(&failed);
         puts.spawn_local(async move {
             if kv.put(request).await.is_err() {
                 failed.set(failed.get() + 1);

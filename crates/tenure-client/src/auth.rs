@@ -108,7 +108,8 @@ impl Client {
         password: &str,
     ) -> Result<pb::AuthUserChangePasswordResponse, ClientError> {
         self.unary(Repeat::Idempotent, |channel| {
-            let (name, password) = (name.to_owned(), password.to_owned());
+            let name = name.to_owned();
+            let password = password.to_owned();
             let request = pb::AuthUserChangePasswordRequest { name, password, ..Default::default() };
             async move { AuthClient::new(channel).user_change_password(request).await }
         })

@@ -273,7 +273,8 @@ impl Copy {
             self.keys.remove(&kv.key);
         } else {
             // Slices would keep the connection's whole buffer in memory, with all the other events in it.
-            let (key, value) = (Bytes::copy_from_slice(&kv.key), Bytes::copy_from_slice(&kv.value));
+            let key = Bytes::copy_from_slice(&kv.key);
+            let value = Bytes::copy_from_slice(&kv.value);
             self.keys.insert(key.clone(), KeyValue { key, value, ..kv });
         }
     }
@@ -361,15 +362,18 @@ impl Mirror {
     /// Replaces the copy, and starts a watch from its revision.
     async fn load(&self) -> Result<Watcher, ClientError> {
         let Mirror { client, prefix, .. } = self;
-        let (asked_at, is_partial) = (Moment::now(), self.copy.borrow().is_partial);
+        let asked_at = Moment::now();
+        let is_partial = self.copy.borrow().is_partial;
         let read = if is_partial { only_revision(prefix) } else { Get::prefix(prefix.clone()) };
         let response = client.get(read).await?;
         let ResponseHeader { cluster_id, revision, .. } = response.header.unwrap_or_default();
         let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
         let watcher = client.watch(Watch::prefix(prefix.clone()).start_revision(revision + 1)).await?;
         self.copy.send_modify(|copy| {
-            let (journal, lease_state) = (copy.journal.after_gap(), copy.lease_state.for_new_copy());
-            let (changed, loaded_at) = (revision, asked_at);
+            let journal = copy.journal.after_gap();
+            let lease_state = copy.lease_state.for_new_copy();
+            let changed = revision;
+            let loaded_at = asked_at;
             *copy = Copy {
                 keys,
                 cluster_id,

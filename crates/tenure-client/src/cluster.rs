@@ -38,7 +38,8 @@ impl Snapshot {
 
 /// Whether two lists contain the same URLs. The server may reorder them.
 fn same_urls(one: &[String], other: &[String]) -> bool {
-    let (mut one, mut other) = (one.to_vec(), other.to_vec());
+    let mut one = one.to_vec();
+    let mut other = other.to_vec();
     one.sort_unstable();
     other.sort_unstable();
     one == other

@@ -208,7 +208,8 @@ impl ClientError {
                 if is_unsupported(status) {
                     return ClientError::Unsupported { endpoint: endpoint.to_owned() };
                 }
-                let (code, message) = (status.code(), status.message().to_owned());
+                let code = status.code();
+                let message = status.message().to_owned();
                 if of == Outcome::Unknown && is_unsure(status) {
                     return ClientError::Unsure { endpoint: endpoint.to_owned(), code, message };
                 }

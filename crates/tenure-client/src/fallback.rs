@@ -69,7 +69,8 @@ impl Client {
     /// Grants a lease on any server. On etcd, its TTL is rounded up to whole seconds, and it has nothing else. A reserved or
     /// holder-only lease fails there.
     pub async fn grant_any(&self, lease: NewLease) -> Result<AnyGrant, ClientError> {
-        let (id, ttl) = (LeaseId(lease.id), Duration::from_millis(lease.ttl_ms));
+        let id = LeaseId(lease.id);
+        let ttl = Duration::from_millis(lease.ttl_ms);
         let is_protected = lease.reserved || needs_secret(&lease);
         match self.grant_lease(lease).await {
             Err(error) if error.needs_upgrade() && !is_protected => {

@@ -55,7 +55,8 @@ impl Client {
             // A page that has too many leases is read again with a smaller size.
             let missing = wanted - found.leases.len();
             let limit = all.min(missing + extra);
-            (request.page, request.limit) = (found.next_page.clone(), limit as u32);
+            request.page = found.next_page.clone();
+            request.limit = limit as u32;
             let page = self.list_leases(request.clone()).await?;
             if page.leases.len() > missing && extra > 0 {
                 extra = (limit - missing) / 4;

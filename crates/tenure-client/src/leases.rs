@@ -131,7 +131,8 @@ impl Client {
         &self,
         mut leases: Vec<NewLease>,
     ) -> Result<Vec<Result<Granted, Refusal>>, ClientError> {
-        let (mut ids, mut longest) = (Vec::new(), Duration::ZERO);
+        let mut ids = Vec::new();
+        let mut longest = Duration::ZERO;
         let mut children = Vec::new();
         for (at, lease) in leases.iter_mut().enumerate().filter(|(_, lease)| lease.id == 0) {
             // Without leading zeros, which the keys of claims would leave out.
@@ -201,7 +202,8 @@ impl Client {
         let (sent_at, response) = self
             .unary(rules, |channel| {
                 attempt_count.fetch_add(1, Ordering::Relaxed);
-                let (sent_at, request) = (channel.sent_at(), request.clone());
+                let sent_at = channel.sent_at();
+                let request = request.clone();
                 async move {
                     let mut service = self::leases(channel);
                     let response = if has_secrets {
@@ -283,7 +285,8 @@ impl Client {
     /// Like [`Client::revoke_all`], for the holder of the leases. The history shows that they were released. The request is repeated if
     /// it gets no answer, so `not_found` can include leases that it has ended.
     pub async fn release_all(&self, ids: &[LeaseId], reason: &str) -> Result<RevokeResponse, ClientError> {
-        let (ids, reason) = (wire_ids(ids), reason.to_owned());
+        let ids = wire_ids(ids);
+        let reason = reason.to_owned();
         let request = pb::RevokeRequest { ids, reason, release: true, secret: self.secret() };
         self.send_revocation(request, Rules::HEDGED_WRITE).await
     }
@@ -397,7 +400,8 @@ impl Renewals {
     /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases. With `ttl`, that is their TTL from now on. After an error, the next call uses
     /// another member. A refused renewal is an error only if `ids` has no other lease.
     pub async fn renew(&mut self, ids: &[LeaseId], ttl: Option<Duration>) -> Result<Renewed, ClientError> {
-        let (ttl_ms, secret) = (ttl.map_or(0, ttl_ms), self.secret.clone());
+        let ttl_ms = ttl.map_or(0, ttl_ms);
+        let secret = self.secret.clone();
         let request = pb::KeepAliveRequest { ids: wire_ids(ids), ttl_ms, secret, expected_ttl_ms: 0 };
         let timeout = self.timeout.saturating_add(self.stream.server_delay_max());
         let (sent_at, answer) = self.stream.ask(request, timeout).await?;

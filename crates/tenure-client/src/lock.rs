@@ -160,7 +160,8 @@ impl LockRequest {
     /// If `permits` is 0.
     pub fn permits(mut self, permits: usize) -> LockRequest {
         assert!(permits > 0, "a semaphore without permits can never be acquired");
-        (self.mode, self.permits) = (Mode::Permits, permits);
+        self.mode = Mode::Permits;
+        self.permits = permits;
         self
     }
 
@@ -234,14 +235,16 @@ impl LockRequest {
     /// First [resume](crate::SessionOptions::resume) its session, and [detach](Session::detach) a clone, so that this process does not
     /// revoke the lease.
     pub async fn inherit(self, token: i64) -> Result<Lock, LockError> {
-        let (mut mode, mut lease) = (self.mode, self.session.id());
+        let mut mode = self.mode;
+        let mut lease = self.session.id();
         for name in &self.names {
             let queue = self.session.client().lock_queue(name.clone()).await?;
             let is_own = |own: &&KeyValue| {
                 own.create_revision == token && own.key == claim_key(name, LeaseId(own.lease))
             };
             let own = queue.holders().iter().find(is_own).ok_or(LockError::NotHeld)?;
-            (mode, lease) = (Mode::of(own), LeaseId(own.lease));
+            mode = Mode::of(own);
+            lease = LeaseId(own.lease);
             if lease != self.session.id() && !self.is_child(lease).await? {
                 return Err(LockError::NotHeld);
             }

@@ -91,7 +91,9 @@ impl Caller {
         // Encoded here, so that the fuzzer can change the hash itself.
         let hashed_password =
             if second.starts_with('$') { BASE64_STANDARD.encode(&second) } else { second.clone() };
-        let (password, key, range_end) = (first.clone(), first.clone().into(), second.into());
+        let password = first.clone();
+        let key = first.clone().into();
+        let range_end = second.into();
         match method.as_str() {
             "E" => send!(auth_enable, pb::AuthEnableRequest {}),
             "e" => send!(auth_disable, pb::AuthDisableRequest {}),
@@ -161,7 +163,8 @@ pub(crate) fn jwt(data: &[u8]) {
     let sign_method = String::from_utf8_lossy(cursor.short()).into_owned();
     let path = scratch().join("jwt-key");
     std::fs::write(&path, cursor.long()).expect("the scratch directory can be written");
-    let (header, claims) = (cursor.short(), cursor.rest());
+    let header = cursor.short();
+    let claims = cursor.rest();
     // The longest that `--auth-token` allows.
     let ttl = Duration::from_nanos(i64::MAX.cast_unsigned());
     for (private_key, public_key) in [(Some(path.clone()), None), (None, Some(path))] {

@@ -285,7 +285,8 @@ fn live_on(state: &mut State, rows: &mut Rows) {
     let some = leases.iter().copied().step_by(2).collect();
     commands.push((None, Write::RevokeAll { ids: some, reason: "done".into() }.into()));
     commands.push((None, Command::UseFormat { format: AUTH_FORMAT, history_id: None }));
-    let (name, role) = (|| "ann".to_owned(), || "staff".to_owned());
+    let name = || "ann".to_owned();
+    let role = || "staff".to_owned();
     for change in [
         AuthChange::AddUser { name: name(), password: Some(PasswordHash("x".into())) },
         AuthChange::AddRole { name: role() },

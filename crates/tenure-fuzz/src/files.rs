@@ -43,7 +43,9 @@ pub(crate) fn pem_file(data: &[u8]) {
 /// The input has a trusted certificate, an intermediate CA and the certificate of the other end, as DER.
 pub(crate) fn certificate_chain(data: &[u8]) {
     let mut cursor = Cursor::new(data);
-    let (trusted, cas, leaf) = (cursor.long(), [cursor.long().into()], cursor.rest());
+    let trusted = cursor.long();
+    let cas = [cursor.long().into()];
+    let leaf = cursor.rest();
     let trust = Trust::new(vec![trusted.to_vec()]).unwrap_or_default();
     let host = ServerName::try_from("localhost").expect("it is a host name");
     let _ = Certificate::parse(leaf).map(|leaf| leaf.common_name());

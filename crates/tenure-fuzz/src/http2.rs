@@ -9,7 +9,8 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Replacing `:authority` adds no bytes, leaves nothing to replace, and does not change other protocols.
 pub(crate) fn authority(data: &[u8]) {
     let mut cursor = Cursor::new(data);
-    let (cut, wire) = (1 + usize::from(cursor.u8()), cursor.rest());
+    let cut = 1 + usize::from(cursor.u8());
+    let wire = cursor.rest();
     let read = with_valid_authorities(wire, wire.len() + 1);
     assert_eq!(with_valid_authorities(wire, cut), read);
     assert_eq!(with_valid_authorities(&read, cut), read);
@@ -20,7 +21,9 @@ pub(crate) fn authority(data: &[u8]) {
 /// The guard counts the same frames as a simple reader that has all bytes at once.
 pub(crate) fn guard(data: &[u8]) {
     let mut cursor = Cursor::new(data);
-    let (cut, free, wire) = (1 + usize::from(cursor.u8()), u32::from(cursor.u8()), cursor.rest());
+    let cut = 1 + usize::from(cursor.u8());
+    let free = u32::from(cursor.u8());
+    let wire = cursor.rest();
     let mut frames = Cursor::new(wire.strip_prefix(PREFACE).unwrap_or_default());
     let mut idle_count = 0;
     while let &[high, middle, low, kind, flags, _, _, _, _] = frames.take(9) {

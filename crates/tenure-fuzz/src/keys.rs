@@ -11,7 +11,8 @@ use crate::cursor::Cursor;
 /// The store, [`KeyRange`] and the client's prefixes agree on which keys are in a range.
 pub(crate) fn ranges(data: &[u8]) {
     let mut cursor = Cursor::new(data);
-    let (key, end) = (cursor.short(), cursor.short());
+    let key = cursor.short();
+    let end = cursor.short();
     let range = KeyRange::new(Bytes::copy_from_slice(key), Bytes::copy_from_slice(end));
     let prefixes = tenure_client::KeyRange::prefix(Bytes::copy_from_slice(key));
     let prefixed = KeyRange::new(prefixes.key, prefixes.range_end);

@@ -80,7 +80,8 @@ fn seal(segment: &mut Vec<u8>, seed: u64) {
             len %= room + 1;
             segment[at..at + 4].copy_from_slice(&(len as u32).to_le_bytes());
         }
-        let (seed, place) = (seed.to_le_bytes(), (at as u64).to_le_bytes());
+        let seed = seed.to_le_bytes();
+        let place = (at as u64).to_le_bytes();
         let crc = crc32c(&[
             &seed,
             &place,
@@ -100,7 +101,9 @@ pub(crate) fn recovery(data: &[u8]) {
     let mut cursor = Cursor::new(data);
     // Counts of a checkpoint are never greater than `COUNT_MAX`. The entries after it need some room below that.
     let mut count = || cursor.u64().min(COUNT_MAX / 2);
-    let (applied, applied_term, floor) = (count(), count(), cursor.u64());
+    let applied = count();
+    let applied_term = count();
+    let floor = cursor.u64();
     let mut files = Vec::new();
     for _ in 0..1 + cursor.u8() % 3 {
         files.push(segment_file(&mut cursor));
@@ -158,7 +161,8 @@ fn segment_file(cursor: &mut Cursor<'_>) -> (u64, Vec<u8>) {
 /// Adds a record without checksums.
 fn record(cursor: &mut Cursor<'_>, bytes: &mut Vec<u8>) {
     let kind = 1 + cursor.u8() % 6;
-    let (term, index) = (cursor.u64(), cursor.u64());
+    let term = cursor.u64();
+    let index = cursor.u64();
     let durable = bytes.len() as u64 - u64::from(cursor.u8()).min(bytes.len() as u64);
     let payload = if kind == 3 { cursor.take(8).to_vec() } else { cursor.short().to_vec() };
     let start = bytes.len();

@@ -106,7 +106,8 @@ impl World {
             230..=234 => self.turn(vec![Input::DiskSpace { full: cursor.u8() & 1 == 1 }]),
             235..=239 => {
                 let stream = StreamId(u64::from(cursor.u8() % 3) + 3 * self.life);
-                let (id, bytes) = (cursor.i64(), cursor.u32() as usize);
+                let id = cursor.i64();
+                let bytes = cursor.u32() as usize;
                 let request = if bytes == 0 { WatchInput::Close } else { WatchInput::Credit { id, bytes } };
                 self.turn(vec![Input::Watch { stream, request }]);
             }

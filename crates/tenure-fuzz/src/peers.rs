@@ -25,7 +25,8 @@ pub(crate) fn message(data: &[u8]) {
 /// is split.
 pub(crate) fn stream(data: &[u8]) {
     let mut cursor = Cursor::new(data);
-    let (how, piece) = (cursor.u8(), 1 + usize::from(cursor.u8()));
+    let how = cursor.u8();
+    let piece = 1 + usize::from(cursor.u8());
     let stream = if how & 2 == 0 {
         // Frames with the correct length and checksum.
         let mut framed = Vec::new();

@@ -33,7 +33,8 @@ pub(crate) fn apply(data: &[u8]) {
     let (mut state, mut rows) = first();
     state.set_slice_max(1 + usize::from(cursor.u8()));
     let quota_bytes = u64::from(cursor.u8()) * 64;
-    let (mut term, mut clock) = (1, Nanos::ZERO);
+    let mut term = 1;
+    let mut clock = Nanos::ZERO;
     let mut index = state.applied();
     for _ in 0..REQUESTS_MAX {
         if cursor.is_empty() {
@@ -122,7 +123,8 @@ fn look(state: &State, read: &Read) {
         Read::Range(range) => {
             let at_once = state.range(range);
             let in_pages = state.resolve(range.revision).map(|at| {
-                let (mut from, mut count) = (None, 0);
+                let mut from = None;
+                let mut count = 0;
                 loop {
                     let page = state.count_page(&range.range, from.as_ref(), at, 2);
                     let page = page.expect("no compaction came between");

@@ -29,7 +29,8 @@ pub(crate) fn config_file(data: &[u8]) {
 /// Each line is an argument. Lines that start with `env ` are environment variables.
 pub(crate) fn config_flags(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
-    let (mut args, mut env) = (Vec::new(), Vec::new());
+    let mut args = Vec::new();
+    let mut env = Vec::new();
     for line in
         text.split('\n').filter(|line| !line.to_ascii_lowercase().replace('_', "-").contains("config-file"))
     {

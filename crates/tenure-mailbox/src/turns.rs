@@ -48,7 +48,8 @@ impl<T> Loop<T> {
         shared: &'a Shared<T>,
         mut inbox: MutexGuard<'a, Inbox<T>>,
     ) -> MutexGuard<'a, Inbox<T>> {
-        (inbox.sleep, inbox.needs_receiver) = (Sleep::Awake, false);
+        inbox.sleep = Sleep::Awake;
+        inbox.needs_receiver = false;
         self.taken.append(&mut inbox.messages);
         self.load = self.taken.len().max(self.load * 3 / 4);
         drop(inbox);
@@ -77,7 +78,9 @@ impl<T> Receiver<T> {
                 if !inbox.has_senders {
                     break;
                 }
-                (inbox.sleep, inbox.alarm, inbox.idle) = (Sleep::Asleep(pause.delay), None, Some(own));
+                inbox.sleep = Sleep::Asleep(pause.delay);
+                inbox.alarm = None;
+                inbox.idle = Some(own);
                 (inbox, own) = sleep(shared, inbox);
             }
             if own.pause.is_some() {
@@ -150,7 +153,8 @@ fn stand_in<'a, T>(
     mut inbox: MutexGuard<'a, Inbox<T>>,
     mut borrowed: Loop<T>,
 ) -> bool {
-    let (mut now, mut rest) = (Instant::now(), None);
+    let mut now = Instant::now();
+    let mut rest = None;
     let end = now + STAND_IN_MAX;
     while rest.is_none() && !borrowed.needs_receiver(&inbox) && now < end {
         inbox = borrowed.turn(shared, inbox);
@@ -224,7 +228,8 @@ mod tests {
 
     /// Returns when the loop is idle.
     fn start() -> (Sender<Order>, impl FnMut() -> (u32, ThreadId), JoinHandle<()>) {
-        let ((sender, receiver), (reports, mut reported)) = (mailbox(), mailbox());
+        let (sender, receiver) = mailbox();
+        let (reports, mut reported) = mailbox();
         let thread = thread::spawn(|| receiver.run(Box::new(Reporter { reports, alarm: None })));
         await_idle(&sender);
         (sender, move || reported.recv_timeout(LONG / 10).unwrap(), thread)

@@ -164,7 +164,8 @@ impl CacheWaits {
     }
 
     pub(crate) fn add(&mut self, response: Response, awaited: Awaited, now: Nanos) {
-        let (ticket, Awaited { prefixes, lease_clock }) = (response.ticket, awaited);
+        let ticket = response.ticket;
+        let Awaited { prefixes, lease_clock } = awaited;
         self.responses.insert(ticket, Waiting { response, prefix_count: prefixes.len(), late: None });
         for (prefix, revision, last_deadline) in prefixes {
             self.queues.entry(prefix).or_default().places.push_back(Place {

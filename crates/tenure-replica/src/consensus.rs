@@ -235,7 +235,8 @@ impl Consensus {
             return self.early_votes.push(message);
         }
         let was_leader = self.is_leader();
-        let (notice_term, earlier_count) = (notices::term_of(&message), self.node.raft.msgs.len());
+        let notice_term = notices::term_of(&message);
+        let earlier_count = self.node.raft.msgs.len();
         // Fails only if the sender is not a member. Then the message is dropped.
         let _ = self.node.step(message);
         if let Some(term) = notice_term.filter(|_| self.node.raft.msgs.len() > earlier_count) {
@@ -271,7 +272,8 @@ impl Consensus {
             Message { to: raft.id, from: raft.leader_id, term: raft.term, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
         let metadata = message.mut_snapshot().mut_metadata();
-        (metadata.index, metadata.term) = (index, term);
+        metadata.index = index;
+        metadata.term = term;
         metadata.set_conf_state(to_conf_state(membership));
         // Fails only if the sender is not a member. Then the message is dropped.
         let _ = self.node.step(message);
@@ -405,7 +407,9 @@ impl Consensus {
 
         let snapshot = ready.snapshot().get_metadata();
         if snapshot.index > 0 {
-            let (index, term, state) = (snapshot.index, snapshot.term, snapshot.get_conf_state().clone());
+            let index = snapshot.index;
+            let term = snapshot.term;
+            let state = snapshot.get_conf_state().clone();
             self.node.mut_store().restore(index, term, state);
             self.restored = Some(index);
         }

@@ -9,8 +9,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use tenure_state::applied::{AuthSettings, Change, EndedLease, Meta, Renewed, Reply, Role, User};
 use tenure_state::caches::CachePrefix;
-use tenure_state::command::{ LeaseTerms, PasswordHash};
-use tenure_state::ids::{ LeaseId, MemberId, Nanos, Revision};
+use tenure_state::command::{LeaseTerms, PasswordHash};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision};
 use tenure_state::members::Member;
 use tenure_state::record::{Event, Record};
 use tenure_state::refusal::Refusal;
@@ -18,14 +18,15 @@ use tenure_state::{Denial, Departed, State};
 use thiserror::Error;
 
 pub use self::lease_table::{Claim, LeaseInfo, LeasePage, LiveCounts, QueueInfo, QueuePage};
-pub use self::status::{Buckets, Counters, Op, PeerProgress, Status, WatchStats};
+pub use self::status::{
+    Buckets, Counters, LATENESS_BOUNDS_MS, Op, PeerProgress, Status, TTL_BOUNDS_S, WatchStats,
+};
 use crate::entry::LogEntry;
 use crate::ids::{Fetcher, StreamId, Ticket};
 use crate::input::LeaseCursor;
 pub use crate::listed::Listed;
 use crate::membership::Membership;
 use crate::message::{self, Why};
-
 
 #[derive(Debug)]
 pub enum Effect {

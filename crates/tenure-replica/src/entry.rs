@@ -252,7 +252,8 @@ impl Proposal {
     pub fn encode(&self) -> Bytes {
         // No leader has term 0, so all members refuse a lease entry without a stamp.
         let stamp = self.stamp.unwrap_or(Stamp { term: 0, clock: Nanos::ZERO });
-        let (term, clock) = (stamp.term, stamp.clock.0);
+        let term = stamp.term;
+        let clock = stamp.clock.0;
         match &self.command {
             Command::Nothing => self.frame(Kind::Nothing, &()),
             Command::Write(write) => match write {
@@ -381,7 +382,8 @@ impl Proposal {
         let user = if format >= NAMED { take_user(&mut data)? } else { None };
         let write_id = if format >= IDENTIFIED { take_write_id(&mut data)? } else { None };
         let unix_ms = if kind.is_dated() { date } else { 0 };
-        let (mut stamp, mut batches) = (None, Vec::new());
+        let mut stamp = None;
+        let mut batches = Vec::new();
         let command = match kind {
             Kind::Nothing => Command::Nothing,
             Kind::Put => checked(convert::put_from_log(log::Put::decode(data)?).validate().map(Write::Put)),

@@ -344,7 +344,9 @@ impl Replica {
                 self.early_election.cancel();
             }
         }
-        let (state, consensus, liveness) = (&self.state, &self.consensus, &self.liveness);
+        let state = &self.state;
+        let consensus = &self.consensus;
+        let liveness = &self.liveness;
         if let Some(to) = self.transfer.leave_full_disk(now, self.role, state, consensus, liveness) {
             self.hand_over(now, to);
         }
@@ -533,7 +535,8 @@ impl Replica {
 
     fn with_reads(&mut self, work: impl FnOnce(&mut Reads, &State, read::Out<'_>)) {
         let header = self.header();
-        let (effects, state) = (&mut self.effects, &self.state);
+        let effects = &mut self.effects;
+        let state = &self.state;
         work(&mut self.reads, state, &mut |ticket, answer| {
             // A read is refused right after its check, so the last denial is its own.
             if matches!(answer, Err(Failure::Refused(Refusal::PermissionDenied))) {

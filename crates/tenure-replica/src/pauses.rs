@@ -70,7 +70,8 @@ mod tests {
 
     /// The hold after each pause, if the process runs for these times before the pauses.
     fn holds(runs_ms: &[u64]) -> Vec<u64> {
-        let (mut pauses, mut now) = (Pauses::new(Nanos::ZERO), Nanos::ZERO);
+        let mut pauses = Pauses::new(Nanos::ZERO);
+        let mut now = Nanos::ZERO;
         let hold_after = |run: &u64| {
             pauses.turn_begins(now + ms(*run), false);
             now = now + ms(*run + 80);

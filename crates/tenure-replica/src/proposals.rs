@@ -18,7 +18,7 @@ use crate::entry::{self, FromLeader, Proposal};
 use crate::ids::{ProposalId, Ticket};
 use crate::input::ClientTimeout;
 use crate::message::Why;
-use crate::room;
+use crate::space_limit;
 
 /// The number of writes that can wait at the same time. etcd has the same limit for entries that are committed but not applied.
 const PENDING_MAX: usize = 5000;

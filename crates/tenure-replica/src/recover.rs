@@ -121,7 +121,8 @@ impl Recovered {
             changes.map(|change| Proposal { user: user.clone(), ..Proposal::new(Write::Member(change)) });
         for proposal in [jump].into_iter().chain(changes) {
             index += 1;
-            let (kind, data) = (proposal.kind(), proposal.encode());
+            let kind = proposal.kind();
+            let data = proposal.encode();
             self.entries.push(LogEntry { term, index, kind, data });
         }
         self.hard_state.commit = index;
@@ -550,13 +551,15 @@ impl LogReader {
         if let Some(vote) = self.tail.vote
             && (vote.term > state.term || (vote.term == state.term && state.vote == 0))
         {
-            (state.term, state.vote) = (vote.term, vote.vote);
+            state.term = vote.term;
+            state.vote = vote.vote;
         }
         // A torn write can keep the first entry of a new term but lose the hard state of that term. Then this member has not voted in that
         // term.
         let term = self.entries.last().map_or(self.applied_term, |entry| entry.term);
         if state.term < term {
-            (state.term, state.vote) = (term, 0);
+            state.term = term;
+            state.vote = 0;
         }
         state.commit = if self.installed { self.applied } else { state.commit.max(self.applied) };
         Ok(Log { hard_state: state, entries: self.entries, tail: self.tail, last_segment: self.last_segment })

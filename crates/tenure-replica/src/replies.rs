@@ -11,7 +11,7 @@ use tenure_state::ids::{WriteDigest, WriteId};
 use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
 
-use crate::room;
+use crate::space_limit;
 
 const BYTES_MAX: u64 = 32 << 20;
 /// The approximate size of a reply, an operation or a record, without keys and values.

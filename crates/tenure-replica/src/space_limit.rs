@@ -118,7 +118,8 @@ impl SpaceLimit {
 
     pub(crate) fn connected(&mut self, member: MemberId, entry_format: u32) {
         let other = self.others.entry(member).or_default();
-        (other.evicts, other.is_lost) = (entry_format >= HISTORY_FORMAT, false);
+        other.evicts = entry_format >= HISTORY_FORMAT;
+        other.is_lost = false;
     }
 
     pub(crate) fn lost(&mut self, member: MemberId) {
@@ -149,7 +150,8 @@ impl SpaceLimit {
 
     /// Whether this member has too little memory for the data.
     pub(crate) fn check_short(&mut self, state: &State) -> bool {
-        let (needed_bytes, capacity_bytes) = (needed_bytes(&state.stats()), self.capacity);
+        let needed_bytes = needed_bytes(&state.stats());
+        let capacity_bytes = self.capacity;
         let is_short =
             needed_bytes > if self.is_short { part(capacity_bytes, ROOM_PERCENT) } else { capacity_bytes };
         if is_short && !self.is_short {

@@ -31,7 +31,7 @@ use tenure_state::effort::Effort;
 use tenure_state::ids::{Nanos, Revision};
 
 use self::catch_up::Scan;
-use self::group::{Groups, EventFilter};
+use self::group::{EventFilter, Groups};
 use self::index::GroupKey;
 use self::publish::Publishing;
 use self::run::Run;
@@ -198,7 +198,8 @@ impl Hub {
         let mut missed = self.revision.next();
         let mut progress_asked = BTreeSet::new();
         if let Some(publishing) = self.publishing.take() {
-            (missed, progress_asked) = (publishing.from, publishing.progress_asked);
+            missed = publishing.from;
+            progress_asked = publishing.progress_asked;
         }
         self.revision = state.revision();
         assert!(missed <= self.revision.next(), "a snapshot took the present back");
@@ -503,7 +504,8 @@ impl Hub {
     /// Makes a watcher wait for credit. Only the next revision is kept for it.
     fn wait(&mut self, key: WatcherKey, next: Revision) {
         let watcher = &mut self.watchers[key];
-        (watcher.sync_state, watcher.next) = (SyncState::Waiting, next);
+        watcher.sync_state = SyncState::Waiting;
+        watcher.next = next;
         self.waiting.insert((watcher.stream, key));
     }
 

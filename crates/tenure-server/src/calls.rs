@@ -288,7 +288,8 @@ impl Frames {
 
     /// Returns the number of messages that began in `data`, and their size in bytes. A message counts once its length is known.
     fn pass(&mut self, data: &Bytes) -> (u64, u64) {
-        let (mut messages, mut bytes) = (0, 0);
+        let mut messages = 0;
+        let mut bytes = 0;
         let mut data: &[u8] = data;
         while !data.is_empty() {
             if self.missing > 0 {
@@ -335,7 +336,8 @@ mod tests {
         }
         for cut in [1, 2, 3, 4, 5, 6, 7, 100, 4096, wire.len()] {
             let mut frames = Frames::default();
-            let (mut messages, mut bytes) = (0, 0);
+            let mut messages = 0;
+            let mut bytes = 0;
             for piece in wire.chunks(cut) {
                 let (m, b) = frames.pass(&Bytes::copy_from_slice(piece));
                 messages += m;

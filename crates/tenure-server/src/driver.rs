@@ -229,7 +229,8 @@ impl<I: Io> Running<I> {
         if std::mem::replace(&mut self.driver.is_out_of_space, is_out) == is_out {
             return;
         }
-        let (quota_bytes, logical_bytes) = (self.driver.quota_bytes, state.stats().bytes_in_use());
+        let quota_bytes = self.driver.quota_bytes;
+        let logical_bytes = state.stats().bytes_in_use();
         if is_out {
             let remedy = if state.alarmed_member(Alarm::NoSpace).is_some() {
                 "A client or a cluster with older members raised it. If the quota is used up, delete keys and compact, or \
@@ -391,7 +392,8 @@ impl<I: Io> Running<I> {
         self.driver.metrics.cache_wait.observe(took.as_secs_f64());
         let Some(cache) = late else { return };
         self.driver.metrics.cache_deadlines.inc();
-        let (lease, details) = (cache.id, cache.details());
+        let lease = cache.id;
+        let details = cache.details();
         if let Some(left_out) = self.driver.refusal_log.should_log(&format!("cache {lease}")) {
             let prefix = String::from_utf8_lossy(details.cache_prefix.as_deref().unwrap_or_default());
             tracing::warn!(
@@ -427,7 +429,8 @@ impl<I: Io> Running<I> {
     /// From now on, this member must not send anything.
     fn halt(&mut self, why: String) {
         self.driver.halted.send_replace(Some(why));
-        (self.stopping, self.halted) = (true, true);
+        self.stopping = true;
+        self.halted = true;
     }
 
     fn answer(&mut self, ticket: Ticket, header: Header, answer: Result<Answer, Failure>) {

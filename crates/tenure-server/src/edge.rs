@@ -164,7 +164,8 @@ impl Context {
         &self,
         responses: impl Stream<Item = Result<M, Status>> + Send + 'static,
     ) -> BoxStream<M> {
-        let (mut responses, mut stopped) = (Box::pin(responses), self.stopped());
+        let mut responses = Box::pin(responses);
+        let mut stopped = self.stopped();
         Box::pin(stream::poll_fn(move |cx| match responses.as_mut().poll_next(cx) {
             Poll::Pending => stopped.as_mut().poll(cx).map(|()| Some(Err(errors::stopped()))),
             ready => ready,
@@ -221,8 +222,8 @@ impl Context {
         {
             let took_ms = took.as_millis() as u64;
             let client = caller.address().map(tracing::field::display);
-            let (user, program) =
-                (self.handle.user_name(), caller.client().map(|client| client.program.as_str()));
+            let user = self.handle.user_name();
+            let program = caller.client().map(|client| client.program.as_str());
             let keys = caller.subject().first_range().map(ToString::to_string);
             match &result {
                 Ok(response) => {

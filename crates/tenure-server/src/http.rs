@@ -358,7 +358,8 @@ impl Http {
 
     /// The page `/debug/vars`, where some users look first. It has neither the command line nor any data of the state.
     fn variables(&self) -> Response<RouterBody> {
-        let (tenure, uptime) = (env!("CARGO_PKG_VERSION"), self.started.elapsed().as_secs());
+        let tenure = env!("CARGO_PKG_VERSION");
+        let uptime = self.started.elapsed().as_secs();
         let mut body = String::new();
         let _ = write!(
             body,

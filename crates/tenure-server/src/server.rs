@@ -74,7 +74,8 @@ impl Server {
     pub fn start(given: &Config) -> anyhow::Result<Server> {
         // Binds the sockets first. A port that is in use is the most frequent error, and the cheapest to detect.
         let mut bound = Bound::bind(given)?;
-        let (client_urls, metrics_urls) = (bound.client_urls().to_vec(), bound.metrics_urls().to_vec());
+        let client_urls = bound.client_urls().to_vec();
+        let metrics_urls = bound.metrics_urls().to_vec();
         let jwt = given.auth.jwt.as_ref().map(Jwt::new).transpose().context(InvalidKeys)?;
         let (peer_listeners, peer_urls) = bound.take_peers();
         let peer_tls = bound.peer_tls();
@@ -172,7 +173,8 @@ impl Server {
         let background = background(tasks, stopping.subscribe())?;
         let serving = bound.serve(config, metrics, router, Router::metrics_only(http))?;
         for url in &client_urls {
-            let (revision, leases) = (served.revision.0, served.stats.leases);
+            let revision = served.revision.0;
+            let leases = served.stats.leases;
             tracing::info!(%url, revision, leases, "ready to serve client requests");
         }
         etcd_lines::serving(&client_urls, &peer_urls, &metrics_urls);

@@ -81,7 +81,8 @@ impl DivergenceCheck {
         }
         side.clock = clock;
         if clock > self.clock {
-            (self.clock, self.stamped_at) = (clock, h);
+            self.clock = clock;
+            self.stamped_at = h;
         }
         let is_first = checkpoint.meta.applied > self.front;
         self.front = self.front.max(checkpoint.meta.applied);

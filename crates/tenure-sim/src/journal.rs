@@ -154,7 +154,8 @@ impl Journal {
                         holders.chain([member]).chain(self.lost.iter().copied()).collect();
                     if !self.roll.suffices(&holders, self.change_at(member, index)) {
                         let voters = voters(&self.roll.members);
-                        let (count, voters) = (voters.intersection(&holders).count(), voters.len());
+                        let count = voters.intersection(&holders).count();
+                        let voters = voters.len();
                         history.findings.push(Finding::Minority { index, term, count, voters });
                     }
                     let Some(proposed) = self.proposed.get(&(index, term)) else { continue };

@@ -303,7 +303,9 @@ impl<'a> Evidence<'a> {
                 _ => {}
             }
         }
-        let (versions, holds, deletes) = (Versions::of(history), holds(history), deletes(history));
+        let versions = Versions::of(history);
+        let holds = holds(history);
+        let deletes = deletes(history);
         Evidence { history, versions, told, holds, deletes }
     }
 

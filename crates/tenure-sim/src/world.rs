@@ -323,7 +323,8 @@ impl World {
                 Some(process) => {
                     let state = process.replica.state();
                     state.assert_invariants();
-                    let (applied, digest) = (state.applied(), state.digest());
+                    let applied = state.applied();
+                    let digest = state.digest();
                     self.journal.digest(&mut self.history, applied, || digest);
                     if *digests.entry(applied).or_insert(digest) != digest {
                         differ = Some(applied);

@@ -243,7 +243,8 @@ impl State {
                 return self.begin(&Entry { command: write.into(), ..entry.clone() }, draft);
             }
             Command::Scrub { limit } => {
-                let (limit, by_size) = (*limit as usize, self.format >= BOUNDED_FORMAT);
+                let limit = *limit as usize;
+                let by_size = self.format >= BOUNDED_FORMAT;
                 draft.effort.spend(limit);
                 Reply::Scrub { more: self.mvcc.scrub(limit, by_size, &mut draft.changes) }
             }
@@ -253,8 +254,8 @@ impl State {
                 self.apply_jump(*forced, entry.unix_ms);
                 *draft = Draft::new(self.mvcc.revision(), entry.unix_ms, draft.effort);
                 if *forced {
-                    let (caches, reason) =
-                        (self.distrust_caches(), "the cluster continues from one member".into());
+                    let caches = self.distrust_caches();
+                    let reason = "the cluster continues from one member".into();
                     return self.begin_end(caches, EndCause::Revoked { reason }, AfterTrees::Jump, draft);
                 }
                 Reply::Nothing
@@ -294,8 +295,9 @@ impl State {
             }
             Write::Renew(renewal) => {
                 self.check_secrets(&renewal.ids)?;
-                let (checks, renewal, user) =
-                    (self.checks_to_shorten(renewal), (**renewal).clone(), user.cloned());
+                let checks = self.checks_to_shorten(renewal);
+                let renewal = (**renewal).clone();
+                let user = user.cloned();
                 return self.work_on(Work::Renew { checks, protected: Vec::new(), renewal, user, at }, draft);
             }
             Write::Revoke { id } => return self.begin_revoke(*id, draft),
@@ -478,7 +480,8 @@ impl State {
                 self.try_put(&notice, draft)?.expect("a notice has a value");
             }
             // A copy, because the resource would keep the whole entry in memory.
-            let (resource, by) = (Bytes::copy_from_slice(resource), user.unwrap_or_default().into());
+            let resource = Bytes::copy_from_slice(resource);
+            let by = user.unwrap_or_default().into();
             let broken = Broken { resource, token: *token, reason: reason.clone(), by, at: self.clock() };
             draft.changes.extend(self.leases.note_broken(record.lease, broken).map(Change::Lease));
         }
@@ -561,7 +564,8 @@ impl State {
         if let Some(job) = &self.job {
             return job.stats;
         }
-        let (of_records, logical_bytes) = (self.mvcc.stats(), self.logical_bytes());
+        let of_records = self.mvcc.stats();
+        let logical_bytes = self.logical_bytes();
         let living_bytes = logical_bytes - of_records.logical_bytes + of_records.living_bytes;
         Stats { logical_bytes, living_bytes, leases: self.leases.len() as u64, ..of_records }
     }

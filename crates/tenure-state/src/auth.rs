@@ -124,7 +124,9 @@ impl Auth {
                 if self.users.contains_key(name) {
                     return Err(Refusal::UserExists);
                 }
-                let (id, name, password) = (self.next_revision(), name.clone(), password.clone());
+                let id = self.next_revision();
+                let name = name.clone();
+                let password = password.clone();
                 let user = User { id, name, password, roles: BTreeSet::new() };
                 Vec::from([self.save_user(user.within(bytes_max)?)])
             }
@@ -176,7 +178,8 @@ impl Auth {
                 if self.roles.contains_key(name) {
                     return Err(Refusal::RoleExists);
                 }
-                let (id, name) = (self.next_revision(), name.clone());
+                let id = self.next_revision();
+                let name = name.clone();
                 Vec::from(
                     [self.save_role(Role { id, name, permissions: BTreeMap::new() }.within(bytes_max)?)],
                 )
@@ -216,7 +219,9 @@ impl Auth {
                     return Err(Refusal::LoginFailed);
                 }
                 let mut rows = Vec::from_iter(self.tokens.make_room(user));
-                let (hash, user, deadline) = (*token, user.clone(), at + *ttl);
+                let hash = *token;
+                let user = user.clone();
+                let deadline = at + *ttl;
                 rows.push(self.tokens.save(Token { hash, user, deadline, ttl: *ttl }));
                 return Ok(rows);
             }
@@ -269,7 +274,8 @@ impl Auth {
         let spans = |allows: fn(Access) -> bool| {
             Spans::of(role.permissions.iter().filter(|(_, access)| allows(**access)).map(|(range, _)| range))
         };
-        let (read, write) = (spans(Access::reads), spans(Access::writes));
+        let read = spans(Access::reads);
+        let write = spans(Access::writes);
         let known = KnownRole { role: role.clone(), read, write };
         if let Some(before) = self.roles.insert(role.name.clone(), known) {
             self.forget(&before.role);

@@ -63,7 +63,8 @@ impl State {
     /// The prefixes of the keys that a write names. It waits for their caches even if it changes nothing, because it may be the retry of a
     /// write that they have not seen yet.
     pub fn prefixes_named(&self, write: &Write) -> PrefixSet {
-        let (prefixes, mut named) = (&*self.cache_prefixes, PrefixSet::default());
+        let prefixes = &*self.cache_prefixes;
+        let mut named = PrefixSet::default();
         if prefixes.is_empty() {
             return named;
         }

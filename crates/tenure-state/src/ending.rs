@@ -37,7 +37,8 @@ pub(crate) struct Ending {
 
 impl Ending {
     pub(crate) fn new(roots: Vec<LeaseId>, why: EndCause) -> Ending {
-        let (roots, first_keys) = (roots.into_iter(), BinaryHeap::new());
+        let roots = roots.into_iter();
+        let first_keys = BinaryHeap::new();
         Ending { why, roots, tree: None, first_keys, leases: Vec::new(), key_count: 0, removed_count: 0 }
     }
 
@@ -78,7 +79,8 @@ impl Ending {
             return true;
         };
         draft.described.reserve(descent.left_in_level());
-        let (row, key_count) = (row_of(id), leases.key_count(id));
+        let row = row_of(id);
+        let key_count = leases.key_count(id);
         self.leases.push((id, row.deadline.min(*deadline)));
         self.first_keys.extend(leases.keys_of(id).next().cloned().map(Reverse));
         state.describe(row, *root, &self.why, key_count, leases.keys_of(id), draft);
@@ -112,7 +114,8 @@ impl Ending {
 impl State {
     /// The same as [`Ending`], for small trees that expire. It is faster, because it does not detach their keys one by one.
     pub(crate) fn end_trees(&mut self, roots: &[LeaseId], why: &EndCause, draft: &mut Draft) -> Due {
-        let (mut leases, mut keys) = (Vec::new(), Vec::new());
+        let mut leases = Vec::new();
+        let mut keys = Vec::new();
         for root in roots {
             for Ended { row, due, keys: its_keys } in self.leases.end(*root) {
                 leases.push((row.terms.id, due));

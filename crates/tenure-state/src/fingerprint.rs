@@ -116,7 +116,8 @@ pub(crate) fn feed_lease(row: &LeaseRow, feed: &mut dyn FnMut(&[u8])) {
 fn numbers_of_lease(row: &LeaseRow) -> [u64; 7] {
     let LeaseRow { terms, deadline, base, granted_at, depth } = row;
     let LeaseTerms { id, ttl, parent, details: _ } = terms;
-    let (id, parent) = (id.0.cast_unsigned(), parent.0.cast_unsigned());
+    let id = id.0.cast_unsigned();
+    let parent = parent.0.cast_unsigned();
     [id, parent, u64::from(*depth), ttl.0, granted_at.0, base.0, deadline.0]
 }
 
@@ -287,7 +288,9 @@ mod tests {
     #[test]
     fn the_entries_of_older_versions_have_the_fingerprint_of_older_versions() {
         let put = |key: &'static str, lease| {
-            let (key, value, lease) = (key.into(), Some("v".into()), PutLease::Set(LeaseId(lease)));
+            let key = key.into();
+            let value = Some("v".into());
+            let lease = PutLease::Set(LeaseId(lease));
             Write::put(Put { key, value, lease, prev: false })
         };
         let log: [Command; 7] = [

@@ -32,7 +32,9 @@ pub struct Forecast {
 
 impl Forecast {
     pub fn new(state: &State) -> Forecast {
-        let (leases, doubted, keys) = (state.leases.empty_copy(), BTreeSet::new(), Spans::default());
+        let leases = state.leases.empty_copy();
+        let doubted = BTreeSet::new();
+        let keys = Spans::default();
         Forecast { leases, doubted, keys, expired_until: None }
     }
 
@@ -114,8 +116,8 @@ impl Forecast {
         let mut renewed = self.leases.renew(&ids, at, &mut Vec::new());
         if state.bugs.has(Bug::ForecastNotCapped) {
             for Renewed { id, remaining, is_whole } in &mut renewed {
-                (*remaining, *is_whole) =
-                    (self.leases.timing(self.leases.resolve(*id)).map(|row| row.terms.ttl), true);
+                *remaining = self.leases.timing(self.leases.resolve(*id)).map(|row| row.terms.ttl);
+                *is_whole = true;
             }
         }
         renewed.retain(|renewed| !self.may_change_claim(renewed.id));

@@ -38,7 +38,8 @@ impl State {
             hash.at = at;
             digest.update(&at.0.to_le_bytes());
         }
-        let (all, from) = (KeyRange::From(Bytes::new()), hash.next.take());
+        let all = KeyRange::From(Bytes::new());
+        let from = hash.next.take();
         let mut effort = Effort::new(limit.max(1));
         for (key, record) in self.mvcc.keys_in(&all, from.as_ref(), at) {
             if effort.is_spent() {

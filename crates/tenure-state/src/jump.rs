@@ -88,7 +88,8 @@ mod tests {
             state.apply_whole(&Entry::new(state.applied() + 1, 1, command));
             state.history_id().unwrap().0
         };
-        let (mut state, mut other) = (State::new(), State::new());
+        let mut state = State::new();
+        let mut other = State::new();
         assert_eq!([offer(&mut state, 1), offer(&mut other, 2)], [1, 2]);
         assert_ne!(state.fingerprint(), other.fingerprint());
         jump(&mut state, false, NOW_MS);

@@ -296,7 +296,9 @@ impl LeaseTable {
     /// Removes a lease and its descendants. Returns them in the order of a [`Descent`].
     pub fn end(&mut self, id: LeaseId) -> Vec<Ended> {
         let Some(lease) = self.find(id) else { return Vec::new() };
-        let (parent, deadline, has_children) = (lease.terms.parent, lease.deadline, lease.has_children);
+        let parent = lease.terms.parent;
+        let deadline = lease.deadline;
+        let has_children = lease.has_children;
         if !parent.is_none() {
             self.unlink(id, parent);
         }

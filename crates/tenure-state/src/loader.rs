@@ -156,7 +156,8 @@ impl Loader {
         leases.finish_load().map_err(|what| LoadError(what.to_string()))?;
         for record in mvcc.latest_of_all().filter(|record| !record.lease.is_none()) {
             if !leases.contains(record.lease) {
-                let (at, lease) = (record.at, record.lease);
+                let at = record.at;
+                let lease = record.lease;
                 return Err(LoadError(format!("record {at} is on lease {lease}, which does not live")));
             }
             leases.attach(record.key.clone(), LeaseId::NONE, record.lease);
@@ -194,7 +195,8 @@ impl Loader {
 }
 
 fn check_meta(meta: &Meta) -> Result<(), String> {
-    let (revision, compacted) = (meta.revision, meta.compacted);
+    let revision = meta.revision;
+    let compacted = meta.compacted;
     if revision < Revision::FRESH {
         return Err(format!("revision {revision} cannot be"));
     }

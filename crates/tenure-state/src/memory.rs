@@ -45,8 +45,8 @@ impl State {
         if self.resident_bytes() == 0 {
             return false;
         }
-        let (fixed_bytes, mut effort) =
-            (self.memory_bytes() - self.resident_bytes(), Effort::new(4 * self.slice_max));
+        let fixed_bytes = self.memory_bytes() - self.resident_bytes();
+        let mut effort = Effort::new(4 * self.slice_max);
         while !effort.is_spent()
             && let Some(len) = self.mvcc.resident.evict_one(fixed_bytes, durable)
         {

@@ -339,7 +339,10 @@ impl Mvcc {
         assert!(self.scrubbed <= RevisionAt { main: self.compacted.next(), sub: 0 });
         let newest = self.history.last().map_or(Revision::ZERO, |record| record.at.main);
         assert!(writing || newest <= self.revision, "nothing is written beyond the present");
-        let (mut bytes, mut tombstone_bytes, mut living_bytes, mut count) = (0, 0, 0, 0);
+        let mut bytes = 0;
+        let mut tombstone_bytes = 0;
+        let mut living_bytes = 0;
+        let mut count = 0;
         let mut fingerprint = Sum::default();
         for Key { name, versions, .. } in self.index.iter() {
             let mut before: Option<&Arc<Record>> = None;

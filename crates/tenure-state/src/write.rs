@@ -44,7 +44,9 @@ pub(crate) struct Draft {
 
 impl Draft {
     pub fn new(current: Revision, unix_ms: u64, effort: Effort) -> Draft {
-        let (events, changes, ended) = (Vec::new(), Vec::new(), Vec::new());
+        let events = Vec::new();
+        let changes = Vec::new();
+        let ended = Vec::new();
         Draft {
             main: current.next(),
             sub: 0,
@@ -101,8 +103,10 @@ impl Deleting {
 
     /// Returns the reply once all keys are deleted.
     pub(crate) fn advance(&mut self, state: &mut State, draft: &mut Draft) -> Option<DeleteReply> {
-        let (range, from) = (&self.delete.range, self.next.take());
-        let (mut records, mut planned) = (Vec::new(), draft.effort);
+        let range = &self.delete.range;
+        let from = self.next.take();
+        let mut records = Vec::new();
+        let mut planned = draft.effort;
         for (key, record) in state.mvcc.keys_in(range, from.as_ref(), draft.revision()) {
             if planned.is_spent() {
                 self.next = Some(key.clone());

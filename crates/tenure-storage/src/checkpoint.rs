@@ -385,7 +385,9 @@ impl Worker {
             self.reserve.checkpoint_done();
         }
         self.reserve.set_map_full(self.store.is_map_nearly_full());
-        (self.due, self.skip_count, self.large_bytes) = (None, 0, 0);
+        self.due = None;
+        self.skip_count = 0;
+        self.large_bytes = 0;
         for done in self.waiting.drain(..) {
             done(Ok(()));
         }

@@ -241,7 +241,9 @@ impl DataDir {
             let meta = fs::metadata(&path).map_err(io_error(&path, "cannot look at"))?;
             let mode = meta.mode() & 0o777;
             if meta.uid() != user || mode & 0o077 != 0 {
-                let (path, owner, group) = (path.display(), meta.uid(), meta.gid());
+                let path = path.display();
+                let owner = meta.uid();
+                let group = meta.gid();
                 found.push(format!("{path} (user {owner}, group {group}, mode {mode:03o})"));
             }
         }

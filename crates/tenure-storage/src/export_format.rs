@@ -178,7 +178,8 @@ impl LeaseLine {
             cache_prefix: _,
             broken: _,
         } = terms.details();
-        let (remaining_ms, grace_ms) = (remaining.as_millis(), grace.as_millis());
+        let remaining_ms = remaining.as_millis();
+        let grace_ms = grace.as_millis();
         let grace_remaining_ms = deadline.saturating_sub(clock).as_millis().saturating_sub(remaining_ms);
         LeaseLine {
             id: id.to_string(),

@@ -105,7 +105,8 @@ fn open(path: &Path) -> Source {
 
 /// Converts a sound backup for etcd, and reads the result.
 fn through_etcd(backup: &Path) -> Counts {
-    let (path, on_progress) = (backup.with_extension("db"), &mut |_| ControlFlow::Continue(()));
+    let path = backup.with_extension("db");
+    let on_progress = &mut |_| ControlFlow::Continue(());
     let file = File::options()
         .read(true)
         .write(true)

@@ -127,7 +127,8 @@ impl Incoming {
             Slot::Ready { import, .. } => import.path(),
             Slot::Free | Slot::Occupied => panic!("the replica was not told of a snapshot"),
         };
-        let (file, mut reader) = ("the snapshot", self.rows(self.origin).reader);
+        let file = "the snapshot";
+        let mut reader = self.rows(self.origin).reader;
         let read = walk::<Box<dyn std::error::Error>>(&path, |met| match met {
             Met::Row { offset, key, value } => Ok(reader.row(FileOffset { file, offset }, key, value)?),
             Met::Damage { what, .. } => Err(what.into()),
@@ -238,7 +239,8 @@ impl Receiving {
     pub fn finish(mut self) -> Result<Snapshot, IncomingError> {
         std::mem::take(&mut self.reader).finish()?;
         let incoming = Arc::clone(&self.place.0);
-        let (rows, is_hollow) = (incoming.rows(incoming.origin), self.rows.is_hollow);
+        let rows = incoming.rows(incoming.origin);
+        let is_hollow = self.rows.is_hollow;
         let (head, loaded) = std::mem::replace(&mut self.rows, rows).finish()?;
         let Loaded { state, applied_term, membership, .. } = loaded;
         let mut import = self.import.take().expect("there until it is ready");

@@ -107,7 +107,8 @@ fn load_checkpoint_and<T: Send>(
             drop(sender);
             Ok::<T, LoadError>(then(log, &tell))
         })?;
-        let (mut done, mut said) = (0, 0);
+        let mut done = 0;
+        let mut said = 0;
         for batch in batches {
             done += batch.len() as u64;
             for (offset, row) in batch {
@@ -141,7 +142,8 @@ const READ_AHEAD_BATCHES: usize = 16;
 fn read_rows(path: &Path, batches: &Sender<RowBatch>) -> Result<LogReader, LoadError> {
     let file = CHECKPOINT_FILE;
     let mut log = LogReader::new(0, 0);
-    let (mut batch, mut batch_bytes) = (Vec::with_capacity(BATCH_ROWS), 0);
+    let mut batch = Vec::with_capacity(BATCH_ROWS);
+    let mut batch_bytes = 0;
     let read = walk::<LoadError>(path, |met| match met {
         Met::Damage { offset, what } => {
             Err(RecoverError::Damaged { file: file.to_owned(), offset, what }.into())

@@ -390,7 +390,8 @@ mod tests {
         let open = || open_env(&opened, 1 << 26, false).expect("there is space");
         // The crash happened after about 6,000 rounds.
         for _ in 0..10_000 {
-            let (env, have_read) = (open(), AtomicUsize::new(0));
+            let env = open();
+            let have_read = AtomicUsize::new(0);
             let env = RwLock::new(Some(env));
             std::thread::scope(|scope| {
                 for _ in 0..READERS {

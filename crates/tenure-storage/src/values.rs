@@ -70,7 +70,8 @@ impl Values {
     }
 
     fn try_read(&self, records: &[Arc<Record>]) -> io::Result<Option<Vec<Arc<Record>>>> {
-        let (file, mut finder) = (Arc::clone(&self.file()), None);
+        let file = Arc::clone(&self.file());
+        let mut finder = None;
         let mut inlined = Vec::with_capacity(records.len());
         for record in records {
             let mut found = record.inlined();
@@ -82,7 +83,8 @@ impl Values {
                     .transpose()?;
             }
             let Some(found) = found else {
-                let (dir, at) = (self.dir.path().display(), record.at);
+                let dir = self.dir.path().display();
+                let at = record.at;
                 tracing::error!(%dir, %at, "the checkpoint lacks a value; unless the disk was full, run `tenure check`");
                 return Ok(None);
             };
@@ -115,7 +117,8 @@ fn find<'a>(
     record: &Record,
 ) -> io::Result<Option<Arc<Record>>> {
     let len_max = record.key.len() + record.value.len() + ROW_OVERHEAD_BYTES_MAX;
-    let (mut last_commit, mut attempts) = (None, 0);
+    let mut last_commit = None;
+    let mut attempts = 0;
     loop {
         let found = finder.take().map_or_else(|| Finder::new(file), Ok).and_then(|new| {
             let row = finder.insert(new).find(&RowKey::Record(record.at).encode(), len_max)?;

@@ -63,7 +63,8 @@ pub fn pkcs8(der: &[u8]) -> Option<Vec<u8>> {
         [&signature::ECDSA_P256_SHA256_ASN1_SIGNING, &signature::ECDSA_P384_SHA384_ASN1_SIGNING, P521];
     curves.into_iter().find_map(|curve| {
         let key = EcdsaKeyPair::from_private_key_der(curve, der).ok()?;
-        let (private, public) = (key.private_key().as_be_bytes().ok()?, key.public_key());
+        let private = key.private_key().as_be_bytes().ok()?;
+        let public = key.public_key();
         let whole = EcdsaKeyPair::from_private_key_and_public_key(curve, private.as_ref(), public.as_ref());
         Some(whole.ok()?.to_pkcs8v1().ok()?.as_ref().to_vec())
     })

@@ -91,8 +91,9 @@ impl Refusal {
 impl Cause {
     /// The cause and the remedy. Names are escaped, because anybody can send a certificate.
     fn words(&self) -> (String, &'static str) {
-        let (signed_by, expired_on, not_valid_for) =
-            (Refusal::UNKNOWN_CA, Refusal::EXPIRED, Refusal::OTHER_HOST);
+        let signed_by = Refusal::UNKNOWN_CA;
+        let expired_on = Refusal::EXPIRED;
+        let not_valid_for = Refusal::OTHER_HOST;
         match self {
             Cause::OfCa(ca, cause) => {
                 let (cause, remedy) = cause.words();

@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn all_systems_tell_whether_a_file_is_locked() {
-        let (file, own) = (tempfile::NamedTempFile::new().expect("a file"), std::process::id().cast_signed());
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let own = std::process::id().cast_signed();
         let other = tempfile::NamedTempFile::new().expect("a file").into_temp_path();
         file.as_file().lock().expect("nobody else has it");
         for has_locked in [has_locked, portable::has_locked] {

@@ -156,7 +156,8 @@ impl Complete {
         if changed.key != set_key(&layer.set) || items.contains_key(EXTENDS) || lacks_item {
             return false;
         }
-        (layer.items, layer.mod_revision) = (items, changed.mod_revision);
+        layer.items = items;
+        layer.mod_revision = changed.mod_revision;
         self.revision = changed.mod_revision;
         true
     }
@@ -241,10 +242,11 @@ fn layer(
 /// Returns the overrides of a set, and the items and leases of those that create their items.
 fn overrides(set: &str, kvs: &[KeyValue]) -> (Vec<Override>, HashSet<(String, LeaseId)>) {
     let prefix = overrides_key(set, "");
-    let (mut overrides, mut new) = (Vec::new(), HashSet::new());
+    let mut overrides = Vec::new();
+    let mut new = HashSet::new();
     for kv in kvs {
-        let (item, lease) =
-            (String::from_utf8_lossy(&kv.key[prefix.len()..]).into_owned(), LeaseId(kv.lease));
+        let item = String::from_utf8_lossy(&kv.key[prefix.len()..]).into_owned();
+        let lease = LeaseId(kv.lease);
         if let Some(item) = item.strip_prefix(NEW).filter(|_| kv.value.is_empty()) {
             new.insert((item.to_owned(), lease));
         } else {

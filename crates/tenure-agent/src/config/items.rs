@@ -23,7 +23,8 @@ pub fn leaves(items: &Items) -> Vec<(Path, &Value)> {
 
 /// Like [`leaves`], but one at a time. All paths together can be hundreds of times larger than the items.
 pub(crate) fn each_leaf(items: &Items) -> impl Iterator<Item = (Path, &Value)> {
-    let (mut levels, mut above) = (vec![items.iter()], Path::new());
+    let mut levels = vec![items.iter()];
+    let mut above = Path::new();
     std::iter::from_fn(move || {
         loop {
             match levels.last_mut()?.next() {
@@ -222,7 +223,9 @@ mod tests {
     fn no_item_is_lost_if_its_name_begins_with_another() {
         let names = ["a", "a/b", "a.b", "a/b/c", "a.b/c", "a/b.c", "a.b.c"];
         for order in 0..names.len().pow(4) {
-            let (mut merged, mut assigned, mut flat) = (Items::new(), Items::new(), Items::new());
+            let mut merged = Items::new();
+            let mut assigned = Items::new();
+            let mut flat = Items::new();
             for step in 0..4 {
                 let path: Path = names[order / names.len().pow(step) % names.len()]
                     .split('/')

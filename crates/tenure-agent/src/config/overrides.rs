@@ -60,7 +60,8 @@ impl ConfigSet {
             let what = format!("the value of {item}");
             return Err(ConfigError::TooLarge { what, bytes: encoded.len(), max: VALUE_BYTES_MAX });
         }
-        let (key, mark) = (overrides_key(&self.name, item), new_item_key(&self.name, item));
+        let key = overrides_key(&self.name, item);
+        let mark = new_item_key(&self.name, item);
         let mut lease = None;
         loop {
             let published = Complete::read_published(&self.client, &self.name).await?;

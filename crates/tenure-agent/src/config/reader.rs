@@ -342,7 +342,8 @@ fn load(file: &Path) -> io::Result<(Items, SystemTime)> {
 async fn save(copy: Option<&Path>, latest: &Latest) {
     // The date of the file is the age of the copy, so items that may be outdated are not saved.
     let Some(file) = copy.filter(|_| latest.behind.is_none()) else { return };
-    let (path, items) = (file.to_owned(), Arc::clone(&latest.items));
+    let path = file.to_owned();
+    let items = Arc::clone(&latest.items);
     let saved = spawn_blocking(move || atomic_file::replace(&path, &serde_json::to_vec_pretty(&*items)?));
     if let Err(error) = saved.await.unwrap_or_else(|error| Err(error.into())) {
         tracing::warn!(%error, file = %file.display(), "cannot save the copy of the configuration");

@@ -84,7 +84,8 @@ impl Clock {
 
 /// Decides about an unexpected `local` time. If it is too late, times may simply have been missed.
 fn judge(local: i64, ahead_ms: Option<i64>, expected: &RangeInclusive<i64>) -> Verdict {
-    let (start, end) = (*expected.start(), *expected.end());
+    let start = *expected.start();
+    let end = *expected.end();
     let Some(ahead_ms) = ahead_ms else {
         return if local < start { Verdict::Undecided } else { Verdict::Plausible };
     };
@@ -102,7 +103,8 @@ fn judge(local: i64, ahead_ms: Option<i64>, expected: &RangeInclusive<i64>) -> V
 impl Comparison {
     /// The date of a new lease is the cluster's time.
     async fn make(client: &Client) -> Result<Comparison, ClientError> {
-        let (at, sent_ms) = (Instant::now(), local_ms());
+        let at = Instant::now();
+        let sent_ms = local_ms();
         let probe = NewLease { ttl_ms: PROBE_TTL_MS, forget: true, ..NewLease::default() };
         let ahead_ms = match client.grant_lease(probe).await {
             Ok(granted) => {

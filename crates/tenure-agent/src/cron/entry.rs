@@ -106,7 +106,8 @@ impl Entry {
         }
         let is_later = |other: &Runner| (other.revision, &other.session) > (runner.revision, &runner.session);
         if !self.has(schedule) && !self.differing(schedule).any(is_later) {
-            (self.stored.every, self.stored.zone) = (schedule.every(), schedule.zone());
+            self.stored.every = schedule.every();
+            self.stored.zone = schedule.zone();
             self.since = Some(now);
         }
     }

@@ -231,7 +231,8 @@ impl Job {
             Some(lease) => lease,
             None => grant_history(&self.client, &self.name).await?,
         };
-        (entry.stored.last, entry.history) = (due, Some(lease.to_string()));
+        entry.stored.last = due;
+        entry.history = Some(lease.to_string());
         let record = Record {
             scheduled: due,
             host: self.runner.host.clone(),

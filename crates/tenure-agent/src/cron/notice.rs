@@ -61,7 +61,8 @@ impl fmt::Display for JobNotice {
             JobNotice::Finished => write!(f, "the schedule has no future time"),
             JobNotice::Missed { time } => write!(f, "missed {}; waiting for the next time", date(time)),
             JobNotice::WrongClock { ahead_s } => {
-                let (seconds, side) = (ahead_s.abs(), if *ahead_s > 0 { "ahead" } else { "behind" });
+                let seconds = ahead_s.abs();
+                let side = if *ahead_s > 0 { "ahead" } else { "behind" };
                 write!(f, "the clock of this machine is {seconds} s {side}; using the clock of the cluster")
             }
             JobNotice::FutureTime { time, is_ignored } => {

@@ -50,7 +50,8 @@ impl Run {
     /// Records the end. While the cluster is unreachable or refuses the write, this waits, and the job reports why.
     pub async fn end(mut self, exit_code: i32) -> Result<(), CronError> {
         let ended_at = self.record.started_at_unix_ms + self.started.elapsed().as_millis() as i64;
-        (self.record.ended_at_unix_ms, self.record.exit_code) = (Some(ended_at), Some(exit_code));
+        self.record.ended_at_unix_ms = Some(ended_at);
+        self.record.exit_code = Some(exit_code);
         let exists = Compare::create_revision(self.key.clone()).greater(0);
         let put = Put::new(self.key.clone(), encode(&self.record)).ignore_lease();
         let txn = Txn::new().when(exists).then(put);

@@ -72,8 +72,10 @@ impl Schedule {
     /// A warning for people, if the same text means other days in a crontab. There, a day or weekday that starts with `*` requires that
     /// both match, even if it has a step.
     pub fn warning(&self) -> Option<String> {
-        let (pattern, fields) = (&self.cron.pattern, fields(&self.cron));
-        let (day, weekday) = (fields[3], fields[5]);
+        let pattern = &self.cron.pattern;
+        let fields = fields(&self.cron);
+        let day = fields[3];
+        let weekday = fields[5];
         let is_either =
             !(pattern.is_dom_wildcard() || pattern.is_dow_wildcard() || pattern.matches_dom_and_dow());
         (is_either && (day.starts_with('*') || weekday.starts_with('*'))).then(|| {

@@ -64,8 +64,8 @@ pub(crate) async fn status_page(
     first: &str,
     limit: usize,
 ) -> Result<(Vec<Status>, Option<String>), CronError> {
-    let (mut entries, mut jobs) =
-        (entries_from(client, prefix, first, limit + 1).await?.into_iter(), Vec::new());
+    let mut entries = entries_from(client, prefix, first, limit + 1).await?.into_iter();
+    let mut jobs = Vec::new();
     for (job, entry) in entries.by_ref().take(limit) {
         jobs.push(Status::read(client, job, entry).await?);
     }
@@ -87,7 +87,8 @@ impl Status {
         {
             // An older program, which does not list itself.
             let Stored { every, zone, .. } = entry.stored.clone();
-            let (host, session) = (record.host.clone(), record.session.clone());
+            let host = record.host.clone();
+            let session = record.session.clone();
             entry.runners.push(Runner { host, every, zone, session, revision: 0 });
         }
         let differing_count = entry.schedule().map_or(0, |schedule| entry.differing(&schedule).count());

@@ -59,12 +59,15 @@ fn try_receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<(usize, Send
     // SAFETY: these structures contain only numbers and raw pointers, so zeros are valid.
     let (mut message, mut control): (libc::msghdr, Control) = unsafe { (mem::zeroed(), mem::zeroed()) };
     let mut data = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
-    (message.msg_iov, message.msg_iovlen) = (&raw mut data, 1);
-    (message.msg_control, message.msg_controllen) = ((&raw mut control).cast(), size_of::<Control>() as _);
+    message.msg_iov = &raw mut data;
+    message.msg_iovlen = 1;
+    message.msg_control = (&raw mut control).cast();
+    message.msg_controllen = size_of::<Control>() as _;
     // SAFETY: each pointer in `message` is valid for its length during the call. The kernel writes the address and its length.
     let (length, address) = unsafe {
         SockAddr::try_init(|address, address_bytes| {
-            (message.msg_name, message.msg_namelen) = (address.cast(), *address_bytes);
+            message.msg_name = address.cast();
+            message.msg_namelen = *address_bytes;
             let length = libc::recvmsg(socket.as_raw_fd(), &raw mut message, 0);
             *address_bytes = message.msg_namelen;
             usize::try_from(length).map_err(|_| io::Error::last_os_error())

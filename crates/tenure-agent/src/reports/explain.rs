@@ -88,7 +88,8 @@ pub async fn explain(client: &Client, id: LeaseId) -> Result<Explanation, Report
         let last = last_renewals(client, first.id).await?;
         end.refused = last.refused;
         if end.refused.is_empty() && !was_never_renewed(first.granted_at_unix_ms, end) {
-            (connection, unknown) = (last.connection, last.unknown);
+            connection = last.connection;
+            unknown = last.unknown;
         }
     }
     unknown.extend(lease.hidden.then_some(Unknown::Hidden));

@@ -129,7 +129,8 @@ async fn queue_in_seconds(
     let ids: Vec<_> = places.iter().map(|place| LeaseId(place.lease)).collect();
     let rows = leases::in_seconds(client, &ids).await?.into_iter().filter_map(|lease| {
         let place = places.iter().find(|place| place.lease == lease.id)?;
-        let (resource, key) = (view::Text(name.clone()), view::Text(claim_key(name, LeaseId(lease.id))));
+        let resource = view::Text(name.clone());
+        let key = view::Text(claim_key(name, LeaseId(lease.id)));
         let claim = view::Claim { resource, key, token: place.token, ahead: Some(place.ahead) };
         Some(Queued { lease: view::Lease::of_seconds(lease, false), claims: Some([claim]) })
     });

@@ -235,7 +235,8 @@ fn summarize(cluster_id: u64, members: Vec<MemberStatus>) -> Cluster {
     let majority = voters.len() / 2 + 1;
     let followed = |leader: &u64| follows.iter().filter(|other| *other == leader).count() >= majority;
     let leader = follows.iter().copied().find(|leader| *leader != 0 && followed(leader)).unwrap_or(0);
-    let (voters, voters_reached) = (voters.len(), follows.len());
+    let voters = voters.len();
+    let voters_reached = follows.len();
     Cluster {
         cluster_id,
         leader,

@@ -71,11 +71,14 @@ impl Sockets {
 }
 
 async fn serve_udp(socket: Arc<UdpSocket>, zone: &Arc<Zone>) {
-    let (mut buffer, mut waiting) = (vec![0; QUERY_BYTES_MAX], JoinSet::new());
+    let mut buffer = vec![0; QUERY_BYTES_MAX];
+    let mut waiting = JoinSet::new();
     loop {
         // An error is about an earlier answer.
         let Ok((length, sender)) = os::receive(&socket, &mut buffer).await else { continue };
-        let (query, socket, zone) = (buffer[..length].to_vec(), Arc::clone(&socket), Arc::clone(zone));
+        let query = buffer[..length].to_vec();
+        let socket = Arc::clone(&socket);
+        let zone = Arc::clone(zone);
         let mut reply = Box::pin(async move {
             let answer = answer(&zone, query, Transport::Udp).await?;
             os::reply(&socket, &answer, &sender).await.ok()

@@ -73,7 +73,8 @@ impl Deref for CheckedInstance {
 impl Check<'_> {
     pub(super) fn of(state: &CheckState) -> Check<'_> {
         let CheckState { id, name, kind, notes, status, output, is_of_node } = state;
-        let (id, name) = (Cow::Borrowed(&**id), Cow::Borrowed(&**name));
+        let id = Cow::Borrowed(&**id);
+        let name = Cow::Borrowed(&**name);
         Check { id, name, kind, notes, status: *status, output, is_of_node: *is_of_node }
     }
 }

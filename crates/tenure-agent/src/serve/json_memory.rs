@@ -8,7 +8,9 @@ const OBJECT_BYTES: usize = 640;
 
 /// Without the content of strings, which does not grow. For invalid JSON, it covers the part before the error.
 pub(super) fn parsed_bytes(json: &str) -> usize {
-    let (mut total, mut previous, mut rest) = (0, b' ', json.bytes());
+    let mut total = 0;
+    let mut previous = b' ';
+    let mut rest = json.bytes();
     while let Some(byte) = rest.find(|byte| !byte.is_ascii_whitespace()) {
         total += match (previous, byte) {
             (b'[', b']') | (b'{', b'}') => 0,

@@ -129,7 +129,8 @@ impl Drop for Socket {
 impl Listener {
     /// Its connections end with it.
     pub(super) async fn serve(self, agent: Arc<Context>) {
-        let (mut connections, mut refusals) = (JoinSet::new(), JoinSet::new());
+        let mut connections = JoinSet::new();
+        let mut refusals = JoinSet::new();
         loop {
             let accepted = tokio::select! {
                 accepted = self.socket.accept() => accepted,
@@ -171,7 +172,8 @@ async fn serve_connection(
     let stream = LongNotes::new(stream);
     let expects_request = Arc::clone(&stream.expects_request);
     let service = service_fn(|request| {
-        let (agent, expects_request) = (Arc::clone(&agent), Arc::clone(&expects_request));
+        let agent = Arc::clone(&agent);
+        let expects_request = Arc::clone(&expects_request);
         Box::pin(async move {
             let response = match is_admitted {
                 true => routes::respond(agent, policy, request).await,

@@ -197,7 +197,8 @@ impl Local {
                 before.iter().position(|old| old.has_same_probe(new) && progress.contains_key(&new.id))?;
             old.as_ref()?.running()?.handle.keep(same)
         };
-        let (kept, mut lease) = (definition.checks.iter().map(keep).collect(), None);
+        let kept = definition.checks.iter().map(keep).collect();
+        let mut lease = None;
         match old.and_then(|old| Some((old.service.clone(), old.into_handle()?))) {
             Some((service, old)) if *service == definition.instance.service => lease = old.detach().await,
             Some((service, old)) => self.leave(&service, old, Some(&definition.instance.service)).await,
@@ -331,7 +332,9 @@ impl Local {
     /// Removes an instance from the cluster, and ends its maintenance or moves it to `new_service`. Without an answer, this goes on in the background.
     async fn leave(&self, service: &str, handle: Handle, new_service: Option<&str>) {
         let new_service = new_service.map(str::to_owned);
-        let (services, service, id) = (self.services.clone(), service.to_owned(), handle.id().to_owned());
+        let services = self.services.clone();
+        let service = service.to_owned();
+        let id = handle.id().to_owned();
         let lease = handle.detach().await;
         let leave = tokio::spawn(async move {
             // Without a lease, there is nothing to wait for. So an outage leaves at most one task for each listed instance.
@@ -351,7 +354,8 @@ impl Local {
         let (lease, outcomes, reports, saved) = {
             let table = self.table();
             let Some(entry) = table.entries.get(key) else { return Ok(()) };
-            let (lease, outcomes) = (lease.or(entry.lease), entry.outcomes());
+            let lease = lease.or(entry.lease);
+            let outcomes = entry.outcomes();
             (lease, outcomes.clone(), entry.reports_to_save(&outcomes), entry.to_save(lease, &outcomes))
         };
         if reports.is_none() && saved.is_none() {
@@ -364,7 +368,8 @@ impl Local {
         };
         let has_saved_reports = self.on_disk(key, write).await?;
         if let Some(entry) = self.table().entries.get_mut(key) {
-            (entry.lease, entry.saved_outcomes) = (lease, Some(outcomes.into()));
+            entry.lease = lease;
+            entry.saved_outcomes = Some(outcomes.into());
             entry.has_unsaved_reports &= !has_saved_reports;
         }
         Ok(())
@@ -375,7 +380,8 @@ impl Local {
         key: &str,
         work: impl FnOnce(&StateDir, &str) -> Result<T, String> + Send + 'static,
     ) -> Result<T> {
-        let (dir, key) = (Arc::clone(&self.dir), key.to_owned());
+        let dir = Arc::clone(&self.dir);
+        let key = key.to_owned();
         spawn_blocking(move || work(&dir, &key))
             .await
             .map_err(Problem::unavailable)?

@@ -164,7 +164,8 @@ impl Nodes {
         let revision = self.update(&copy).await?;
         self.loss.send_replace(None);
         let is_alone = self.list.borrow().is_empty();
-        let (mut is_needed, mut checks) = (self.is_needed.subscribe(), self.local.node_checks());
+        let mut is_needed = self.is_needed.subscribe();
+        let mut checks = self.local.node_checks();
         if is_alone && !self.has_sessions().await? {
             tokio::select! {
                 () = copy.changed(revision) => {}
@@ -173,7 +174,8 @@ impl Nodes {
             }
         }
         let granted = self.lease().await?;
-        let (alive, lease) = (self.client.hold(&granted, None), granted.id());
+        let alive = self.client.hold(&granted, None);
+        let lease = granted.id();
         let mut revision = self.write(lease, &copy).await?;
         if is_alone {
             sleep(OTHERS_WAIT).await;

@@ -83,7 +83,8 @@ impl Problem {
 
 impl From<ClientError> for Problem {
     fn from(error: ClientError) -> Problem {
-        let (reason, text) = (error.reason(), error.to_string());
+        let reason = error.reason();
+        let text = error.to_string();
         if let Some(problem) = Problem::of_login(reason, &text) {
             return problem;
         }

@@ -157,7 +157,8 @@ mod tests {
 
     /// Returns the changes as text, and how many instances were looked at.
     fn update(reported: &mut Reported, late: &[i64], fill: impl FnOnce(&mut Updates)) -> (String, usize) {
-        let (mut updates, count) = (Updates::default(), Cell::new(0));
+        let mut updates = Updates::default();
+        let count = Cell::new(0);
         fill(&mut updates);
         let changes = reported.update(updates, |lease| {
             count.set(count.get() + 1);
@@ -200,7 +201,8 @@ mod tests {
         let mut reported = with_instances(3);
         update(&mut reported, &[], |new| new.maintenance.written.push(kv(MAINTENANCE, 2, "disk")));
         let (changes, _) = update(&mut reported, &[], |new| {
-            (new.instances.is_complete, new.maintenance.is_complete) = (true, true);
+            new.instances.is_complete = true;
+            new.maintenance.is_complete = true;
             new.instances.written = [2, 3, 4].map(|id| kv(INSTANCES, id, "a:1")).into();
         });
         assert_eq!(changes, "2 Healthy, 4 Healthy, 1 removed");

@@ -22,7 +22,8 @@ pub(super) struct RenewalGate {
 
 impl RenewalGate {
     pub(super) fn new(checks: &Checks, node_checks: Option<watch::Receiver<Vec<CheckState>>>) -> RenewalGate {
-        let (verdicts, is_stopping) = (checks.verdicts.clone(), checks.is_stopping.clone());
+        let verdicts = checks.verdicts.clone();
+        let is_stopping = checks.is_stopping.clone();
         RenewalGate { reads_healthy: AtomicBool::new(false), verdicts, is_stopping, node_checks }
     }
 

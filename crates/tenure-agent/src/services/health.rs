@@ -138,7 +138,8 @@ impl Checks {
                 *old = sink;
                 return Arc::clone(kept);
             }
-            let (sink, reports) = (Arc::new(Mutex::new(sink)), reports[index].subscribe());
+            let sink = Arc::new(Mutex::new(sink));
+            let reports = reports[index].subscribe();
             let checker = Checker { schedule, probe, reports, sink: Arc::clone(&sink) };
             Arc::new(CheckTask { sink, task: tokio::spawn(checker.run(is_stopping.clone())).abort_handle() })
         });
@@ -281,7 +282,8 @@ impl ThresholdCounter {
     }
 
     fn record(&mut self, level: Level, now: Instant) -> Phase {
-        let (has_passed, was_healthy) = (level != Level::Critical, self.phase.is_healthy());
+        let has_passed = level != Level::Critical;
+        let was_healthy = self.phase.is_healthy();
         self.against_count = if has_passed == was_healthy { 0 } else { self.against_count + 1 };
         let needed = if was_healthy { self.fail } else { self.pass };
         if self.against_count >= needed {

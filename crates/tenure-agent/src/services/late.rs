@@ -221,7 +221,8 @@ mod tests {
 
     /// Follows a cluster that gives these answers. Returns when it was asked, and the late leases.
     fn follow_answers(answers: Vec<Result<Update, ClientError>>) -> (Timeline, watch::Receiver<Late>) {
-        let (timeline, (sender, late)) = (Timeline::new(), watch::channel(Late::default()));
+        let timeline = Timeline::new();
+        let (sender, late) = watch::channel(Late::default());
         let requests = timeline.clone();
         tokio::spawn(follow(stream::iter(answers).inspect(move |_| _ = requests.mark()), sender));
         (timeline, late)
@@ -254,7 +255,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_keys_are_read_only_while_an_ended_lease_waits_for_their_deletion() {
-        let (timeline, late) = (Timeline::new(), watch::Sender::new(Late::default()));
+        let timeline = Timeline::new();
+        let late = watch::Sender::new(Late::default());
         let reads = timeline.clone();
         let attached = move || std::future::ready(Ok(if reads.mark() == 0 { [1].into() } else { [].into() }));
         tokio::spawn(keep_forgetting(attached, late.clone()));

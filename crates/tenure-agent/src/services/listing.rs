@@ -78,7 +78,8 @@ impl Follower {
         let instances = cache(&prefixes.instances).await?;
         let maintenance = cache(&prefixes.maintenance).await?;
         let mut task = JoinSet::new();
-        let (copy, prefix) = (instances.clone(), prefixes.instances.clone());
+        let copy = instances.clone();
+        let prefix = prefixes.instances.clone();
         task.spawn(late::follow(late::updates(client.clone(), prefix.clone()), late.clone()));
         task.spawn(late::keep_forgetting(move || late::attached(copy.clone(), prefix.clone()), late.clone()));
         let mut follower = Follower {
@@ -146,7 +147,8 @@ impl Follower {
             reported: Reported::new(self.has_checks),
         });
         loop {
-            let (instances, maintenance) = (tracker.instances.take(), tracker.maintenance.take());
+            let instances = tracker.instances.take();
+            let maintenance = tracker.maintenance.take();
             let mut changes = Vec::new();
             self.late.send_if_modified(|late| {
                 let updates = Updates { instances, maintenance, leases: late.take_changed() };

@@ -143,7 +143,9 @@ mod tests {
 
         let second = Duration::from_secs(1);
         let all = "http=/health, every=2s,timeout=1s,fail=4,pass=5,drop-after=1m";
-        let (every, timeout, drop_after) = (2 * second, second, Some(60 * second));
+        let every = 2 * second;
+        let timeout = second;
+        let drop_after = Some(60 * second);
         assert_eq!(parse(all), Ok(Check { every, timeout, fail: 4, pass: 5, drop_after, ..health }));
         assert_eq!(parse("tcp,interval=2").expect("valid").every, 2 * second);
     }

@@ -185,7 +185,8 @@ impl Registrar {
     /// A renewal would make a late instance healthy again. So if it has failed in the meantime, its key says that first.
     async fn fail_before_resuming(&mut self, key: &mut KeyValue) -> Result<(), ClientError> {
         let Some(lease) = self.earlier.filter(|earlier| earlier.0 == key.lease) else { return Ok(()) };
-        let (verdict, listed) = (self.verdict(), Value::decode(&key.value, &self.name.id));
+        let verdict = self.verdict();
+        let listed = Value::decode(&key.value, &self.name.id);
         if verdict.phase.is_healthy() || listed.record.health != Health::Healthy {
             return Ok(());
         }

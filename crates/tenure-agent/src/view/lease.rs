@@ -208,7 +208,8 @@ impl Lease {
 
 impl From<leases::Lease> for LeaseDetails {
     fn from(lease: leases::Lease) -> LeaseDetails {
-        let (state, is_over) = (lease_state(&lease), lease.end.is_some());
+        let state = lease_state(&lease);
+        let is_over = lease.end.is_some();
         let claim = |claim: leases::Claim| Claim {
             key: Text(claim_key(&claim.resource, LeaseId(lease.id))),
             resource: Text(claim.resource),

@@ -67,7 +67,8 @@ impl WebSessions {
         notes: &Value,
     ) -> Result<Option<WebSession>, WebSessionError> {
         let Stored { session: old, notes: old_notes, text } = old;
-        let (before, mut after) = (entries(old.id, &old.content, old_notes)?, entries(id, &content, notes)?);
+        let before = entries(old.id, &old.content, old_notes)?;
+        let mut after = entries(id, &content, notes)?;
         if before == after {
             return Ok(Some(old.clone()));
         }

@@ -31,7 +31,8 @@ pub fn process_name(pid: u32) -> Option<Vec<u8>> {
 pub fn usage(pid: u32) -> Option<Usage> {
     let tick_ns = 1_000_000_000 / rustix::param::clock_ticks_per_second().max(1);
     let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).ok();
-    let (stat, status) = (read("stat")?, read("status")?);
+    let stat = read("stat")?;
+    let status = read("status")?;
     Some(Usage {
         cpu: Duration::from_nanos(cpu_ticks(&stat)?.saturating_mul(tick_ns)),
         cpu_error: Duration::from_nanos(2 * tick_ns),
@@ -113,7 +114,8 @@ fn listening_inode(line: &str, address: SocketAddr) -> Option<u64> {
         return None;
     }
     let (ip, port) = fields.get(1)?.split_once(':')?;
-    let (ip, port) = (local_ip(ip)?, u16::from_str_radix(port, 16).ok()?);
+    let ip = local_ip(ip)?;
+    let port = u16::from_str_radix(port, 16).ok()?;
     let reached = ip == address.ip() || ip.is_unspecified() || ip.to_canonical() == address.ip();
     if port != address.port() || !reached {
         return None;

@@ -25,13 +25,15 @@ pub const TITLE: &str = "CPU time of Tenure per operation, as a share of etcd's"
 pub fn svg(groups: &[Group]) -> String {
     let ratios = groups.iter().flat_map(|group| &group.bars).map(|(_, ratio)| *ratio);
     let etcd_width = BARS_WIDTH / ratios.fold(1.0, f64::max);
-    let (mut shapes, mut y) = (String::new(), HEADER_HEIGHT - GROUP_GAP);
+    let mut shapes = String::new();
+    let mut y = HEADER_HEIGHT - GROUP_GAP;
     for group in groups.iter().filter(|group| !group.bars.is_empty()) {
         y += GROUP_GAP + ROW_HEIGHT;
         shapes += &text(BARS_LEFT - 10.0, y, r#" text-anchor="end" font-weight="bold""#, group.title);
         for (label, ratio) in &group.bars {
             y += ROW_HEIGHT;
-            let (top, width) = (y - 12.0, ratio * etcd_width);
+            let top = y - 12.0;
+            let width = ratio * etcd_width;
             let colour = if *ratio > 1.0 { ABOVE_ETCD } else { BELOW_ETCD };
             shapes += &text(BARS_LEFT - 10.0, y, r#" text-anchor="end""#, label);
             shapes += &format!(
@@ -42,7 +44,8 @@ pub fn svg(groups: &[Group]) -> String {
             shapes += &text(BARS_LEFT + end + 6.0, y, "", &format!("{ratio:.2}"));
         }
     }
-    let (etcd_x, height) = (BARS_LEFT + etcd_width, y + 14.0);
+    let etcd_x = BARS_LEFT + etcd_width;
+    let height = y + 14.0;
     let title = text(WIDTH / 2.0, 20.0, r#" text-anchor="middle" font-size="15" font-weight="bold""#, TITLE);
     let etcd = text(etcd_x, HEADER_HEIGHT + 10.0, r#" text-anchor="middle""#, "etcd = 1");
     let line_top = HEADER_HEIGHT + 18.0;

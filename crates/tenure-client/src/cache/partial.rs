@@ -32,7 +32,8 @@ impl CacheOptions {
 impl PartialCache {
     /// Like [`Cache::get`]. For keys that are not in the copy, including missing ones, it asks the server.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Answer<Option<KeyValue>>, ClientError> {
-        let (key, mirror) = (key.as_ref(), &self.cache.0.mirror);
+        let key = key.as_ref();
+        let mirror = &self.cache.0.mirror;
         self.cache.check(key);
         let cached = mirror
             .read(|| one_key(key), |copy| copy.keys.get(key).filter(|kv| !is_ticket(kv)).cloned())

@@ -142,7 +142,9 @@ impl Copy {
 impl Mirror {
     /// Grants a lease. It counts for copies that are loaded from now on.
     pub(super) async fn grant(&self, strict: &Strict) -> Result<Arc<Granted>, ClientError> {
-        let (ttl_ms, holder, cache_prefix) = (ttl_ms(strict.ttl), strict.holder.clone(), self.prefix.clone());
+        let ttl_ms = ttl_ms(strict.ttl);
+        let holder = strict.holder.clone();
+        let cache_prefix = self.prefix.clone();
         if cache_prefix.is_empty() {
             // The server would take this for an ordinary lease.
             let message = "tenure: a strict cache needs a prefix that is not empty".to_owned();

@@ -110,7 +110,8 @@ impl Service<Request<Body>> for CallChannel {
             request = request.map(|body| observed(body, move |bytes| activity.note_sent(bytes)));
         }
         let response = self.channel.call(request);
-        let (heard_at, activity) = (Arc::clone(&self.heard_at), self.activity.clone());
+        let heard_at = Arc::clone(&self.heard_at);
+        let activity = self.activity.clone();
         let hear = move || *heard_at.lock().unwrap_or_else(PoisonError::into_inner) = Moment::now();
         Box::pin(async move {
             let mut response = response.await?;

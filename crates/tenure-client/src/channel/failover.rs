@@ -135,7 +135,8 @@ impl Client {
         let has_failed = Arc::new(has_failed);
         *shared = Arc::downgrade(&has_failed);
         if let Some(silence) = self.silence() {
-            let (client, link) = (self.clone(), link.clone());
+            let client = self.clone();
+            let link = link.clone();
             tokio::spawn(async move {
                 tokio::select! {
                     () = sender.closed() => (),

@@ -37,7 +37,8 @@ impl Client {
         is_overloaded: fn(&T) -> bool,
     ) -> T {
         let later = iter::successors(Some(LATER_PAUSE_MIN), |pause| Some(pause.saturating_mul(2)));
-        let (mut open, mut permit) = (Vec::new(), None);
+        let mut open = Vec::new();
+        let mut permit = None;
         for pause in FIRST_PAUSES_MS.map(Duration::from_millis).into_iter().chain(later) {
             open.push(Box::pin(attempt()));
             let copy_is_due = async {

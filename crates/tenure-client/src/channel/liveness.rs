@@ -53,7 +53,8 @@ impl Liveness {
                 self.ping_timeout = (2 * self.since.elapsed()).clamp(PING_TIMEOUT_MIN, PING_TIMEOUT_MAX)
             }
         }
-        (self.next, self.since) = (Step::RequestProgress, Instant::now());
+        self.next = Step::RequestProgress;
+        self.since = Instant::now();
     }
 
     /// The progress was requested before it was due. Returns false if an earlier request is still unanswered.
@@ -64,7 +65,8 @@ impl Liveness {
     /// The step that is due. There is none if a part of a message has arrived meanwhile.
     pub(super) fn step(&mut self, received_at: Option<Instant>) -> Option<Step> {
         if let Some(at) = received_at.filter(|at| *at > self.since) {
-            (self.next, self.since) = (Step::RequestProgress, at);
+            self.next = Step::RequestProgress;
+            self.since = at;
             return None;
         }
         let step = self.next;

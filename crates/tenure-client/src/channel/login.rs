@@ -133,7 +133,8 @@ fn log_in(
 ) -> Pin<Box<dyn Future<Output = Result<Arc<Token>, ClientError>> + Send>> {
     Box::pin(async move {
         let answer = user.client.unary(Repeat::Harmless, |channel| {
-            let (request, login_error) = (user.request.clone(), &user.login_error);
+            let request = user.request.clone();
+            let login_error = &user.login_error;
             async move {
                 let answer = AuthClient::new(channel).authenticate(request).await;
                 let refusal = answer.as_ref().err().filter(|status| Failure::of(status) == Failure::Answered);

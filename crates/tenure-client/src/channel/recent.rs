@@ -45,7 +45,8 @@ impl Client {
     ) -> Result<Link, String> {
         *recent = None;
         let link = recent.insert(self.dial(index).await?).clone();
-        let (recent, kept) = (Arc::downgrade(&self.shared.recent[index]), Arc::downgrade(&link.connection));
+        let recent = Arc::downgrade(&self.shared.recent[index]);
+        let kept = Arc::downgrade(&link.connection);
         tokio::spawn(async move {
             time::sleep(KEEP_TIME).await;
             recent.upgrade()?.lock().await.take_if(|link| Arc::as_ptr(&link.connection) == kept.as_ptr())

@@ -114,7 +114,9 @@ impl<R: Renewal> RenewalStream<R> {
         let mut asked = first.clone();
         let began = Moment::now();
         let copy = {
-            let (client, cluster, renewal) = (self.client.clone(), self.cluster.clone(), renewal.clone());
+            let client = self.client.clone();
+            let cluster = self.cluster.clone();
+            let renewal = renewal.clone();
             move |link| ask_other(client.clone(), cluster.clone(), link, renewal.clone())
         };
         let unanswered = Unanswered::new(&self.client, first.as_ref());
@@ -151,7 +153,8 @@ impl<R: Renewal> RenewalStream<R> {
             self.client.give_up(link);
         }
         let Answered { open, sent_at, answer } = answered?;
-        (self.open, self.answered_at) = (Some(open), Moment::now());
+        self.open = Some(open);
+        self.answered_at = Moment::now();
         Ok((sent_at, answer))
     }
 

@@ -222,13 +222,16 @@ impl<P: Position> ResumableStream<P> {
     }
 
     fn start_opening(&mut self) {
-        let (client, request, pause) = (self.client.clone(), self.position.request(), self.retry_pause);
+        let client = self.client.clone();
+        let request = self.position.request();
+        let pause = self.retry_pause;
         let accepted_by = Arc::clone(&self.accepted_by);
         self.opening.spawn(async move {
             if !pause.is_zero() {
                 time::sleep(pause).await;
             }
-            let (link, activity) = (client.link().await?, Arc::<Activity>::default());
+            let link = client.link().await?;
+            let activity = Arc::<Activity>::default();
             let attempt = || Stream::<P>::open(&client, &link, request.clone(), &activity, &accepted_by);
             let is_overloaded = |opened: &Opened<P>| {
                 opened.as_ref().is_err_and(|error| error.reason() == Some(Reason::TooManyRequests))
@@ -311,7 +314,8 @@ impl<P: Position> Stream<P> {
         link.answered();
         accepted_by.get_or_init(|| link.endpoint.clone());
         let first = receive(link, &mut answers).await?;
-        let (probe, activity) = (client.probe(link), Arc::clone(activity));
+        let probe = client.probe(link);
+        let activity = Arc::clone(activity);
         Ok((
             Box::new(Stream { link: link.clone(), _pooled: pooled, probe, requests, answers, activity }),
             first,

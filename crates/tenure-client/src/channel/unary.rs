@@ -46,7 +46,8 @@ impl Client {
     {
         let response = Mutex::new(None);
         let attempt = |channel| -> Boxed<'_, Result<MetadataMap, Status>> {
-            let (answer, response) = (call(channel), &response);
+            let answer = call(channel);
+            let response = &response;
             Box::pin(async move {
                 let (headers, answer, _) = answer.await?.into_parts();
                 *response.lock().unwrap_or_else(PoisonError::into_inner) = Some(answer);
@@ -152,7 +153,8 @@ impl Call<'_> {
 
     async fn round(&mut self, link: &Link) -> Result<(), RoundError> {
         self.prepare(link).await?;
-        let (client, activity) = (self.client, Arc::new(Activity::default()));
+        let client = self.client;
+        let activity = Arc::new(Activity::default());
         // Reads are retried instead.
         let waits =
             if self.rules.repeat == Repeat::Harmless { Duration::ZERO } else { self.until - Instant::now() };
@@ -248,7 +250,8 @@ impl Call<'_> {
 
     /// Returns the error of a round that has taken this long, and whether another round may follow.
     fn classify_failure(&mut self, link: &Link, failure: RoundError, after: Duration) -> (ClientError, bool) {
-        let (client, endpoint) = (self.client, link.endpoint.clone());
+        let client = self.client;
+        let endpoint = link.endpoint.clone();
         let sent_count = mem::take(&mut self.sent_count);
         let is_harmless = sent_count == 0 || self.rules.repeat == Repeat::Harmless;
         let of = if is_harmless { Outcome::NothingChanged } else { Outcome::Unknown };

@@ -53,7 +53,8 @@ impl Drop for ReleaseOnDrop {
         if !self.ids.is_empty()
             && let Ok(runtime) = runtime::Handle::try_current()
         {
-            let (ids, reason) = (mem::take(&mut self.ids), mem::take(&mut self.reason));
+            let ids = mem::take(&mut self.ids);
+            let reason = mem::take(&mut self.reason);
             runtime.spawn(keep_releasing(
                 self.client.clone(),
                 ids,

@@ -502,7 +502,9 @@ impl Drop for Claim {
             && self.token != 0
             && let Ok(runtime) = runtime::Handle::try_current()
         {
-            let (session, names, deletion) = (self.session.clone(), self.names.clone(), self.deletion());
+            let session = self.session.clone();
+            let names = self.names.clone();
+            let deletion = self.deletion();
             runtime.spawn(async move {
                 while !session.remaining().is_zero()
                     && let Err(error) = session.client().hedged_txn(deletion.clone()).await.0

@@ -43,7 +43,8 @@ impl SessionOptions {
         value: impl Into<Bytes>,
         mut work: impl AsyncFnMut(&Lock) -> T,
     ) -> Result<T, LockError> {
-        let (election, value) = (election.into(), value.into());
+        let election = election.into();
+        let value = value.into();
         let mut logged = String::new();
         loop {
             let led = match self.clone().open().await {

@@ -55,7 +55,8 @@ impl Orphans {
     pub(crate) fn expect(&self, owner: &Arc<Owner>, name: &Bytes) {
         let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         tasks.entry(name.clone()).or_insert_with(|| {
-            let (owner, name) = (Arc::clone(owner), name.clone());
+            let owner = Arc::clone(owner);
+            let name = name.clone();
             let sweep = async move {
                 loop {
                     if owner.sweep(&name).await.is_err() {
@@ -77,7 +78,8 @@ impl Drop for Orphans {
 impl Owner {
     /// Deletes the claim once no task uses it. If there is none, waits for one.
     async fn sweep(&self, name: &Bytes) -> Result<(), ClientError> {
-        let (key, names) = (claim_key(name, self.id), slice::from_ref(name));
+        let key = claim_key(name, self.id);
+        let names = slice::from_ref(name);
         let found = self.client.get(Get::key(key.clone()).keys_only()).await?;
         let Some(token) = found.kvs.first().map(|claim| claim.create_revision) else {
             let next = found.header.map_or(0, |header| header.revision) + 1;

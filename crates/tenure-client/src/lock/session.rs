@@ -335,7 +335,8 @@ impl Session {
     /// The request for a child that ends with this session. `None` with etcd.
     pub(crate) fn child(&self) -> Option<NewLease> {
         let own = &self.0.grant.details()?.lease;
-        let (holder, reserved) = (own.holder.clone(), !own.reserved_for.is_empty());
+        let holder = own.holder.clone();
+        let reserved = !own.reserved_for.is_empty();
         Some(NewLease { parent: own.id, holder, reserved, forget: true, ..NewLease::default() })
     }
 
@@ -379,7 +380,8 @@ impl Drop for Inner {
             && self.alive.is_held()
             && let Ok(runtime) = runtime::Handle::try_current()
         {
-            let (client, grant) = (self.owner.client.clone(), self.grant.clone());
+            let client = self.owner.client.clone();
+            let grant = self.grant.clone();
             runtime.spawn(async move { client.release_any(&grant, "").await });
         }
     }

@@ -147,7 +147,9 @@ impl Client {
         check: Option<Check>,
     ) -> KeepAlive {
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
-        let (client, id, header) = (granted.holder(self), granted.id(), granted.header);
+        let client = granted.holder(self);
+        let id = granted.id();
+        let header = granted.header;
         let params =
             RenewalParams { client, id, ttl, header, uses_tenure_api: true, adapt, needs_claim: true };
         Renewer::start(
@@ -304,7 +306,8 @@ impl Renewer {
         claim: ClaimWatch,
     ) -> KeepAlive {
         let (sender, hold) = watch::channel(Hold::Held { deadline, ttl, renewals: 0 });
-        let (last, refusal) = (Arc::new(Notify::new()), Refusal::default());
+        let last = Arc::new(Notify::new());
+        let refusal = Refusal::default();
         let renewer = Renewer {
             api,
             id: params.id,
@@ -466,7 +469,8 @@ mod tests {
 
     #[test]
     fn time_on_the_way_counts_against_the_pause() {
-        let (ttl, second) = (Duration::from_secs(30), Duration::from_secs(1));
+        let ttl = Duration::from_secs(30);
+        let second = Duration::from_secs(1);
         let now = Moment::now();
         let renewed = Renewed { sent_at: now, remaining: ttl };
         for took in 0..30 {

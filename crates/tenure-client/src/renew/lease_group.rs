@@ -73,7 +73,8 @@ impl LeaseGroup {
     /// Renews a lease that was just granted. Holder-only leases share messages if they have the same secret; see
     /// [`Client::with_lease_secret`]. Children without a TTL are checked together every 2 s.
     pub fn keep(&self, granted: &Granted) -> GroupLease {
-        let (id, ttl) = (granted.id(), Duration::from_millis(granted.lease.ttl_ms));
+        let id = granted.id();
+        let ttl = Duration::from_millis(granted.lease.ttl_ms);
         let kept = Arc::new(Semaphore::new(0));
         let mut batches = self.lock();
         let entry = batches.entry(Arc::new(Batch { ttl, secret: granted.lease.secret.clone() }));
@@ -93,7 +94,8 @@ impl LeaseGroup {
         let client = self.client.with_lease_secret(&batch.secret);
         let new_stream = || Renewals::new(&client, ttl / RENEWALS_PER_TTL);
         let mut renewals = new_stream();
-        let (mut pause, mut began) = (renew_after(ttl), Moment::now());
+        let mut pause = renew_after(ttl);
+        let mut began = Moment::now();
         loop {
             time::sleep(pause).await;
             if !self.stall_wait.is_zero() && began.until(Moment::now()) > ttl {

@@ -57,7 +57,8 @@ impl Tls {
     ) -> Result<Channel, transport::Error> {
         let (tls, path): (_, Arc<Path>) = (Arc::new(self.clone()), path.into());
         let connector = service_fn(move |_| {
-            let (tls, path) = (tls.clone(), path.clone());
+            let tls = tls.clone();
+            let path = path.clone();
             async move { tls.secure(UnixStream::connect(path).await?, "localhost").await.map(TokioIo::new) }
         });
         endpoint.connect_with_connector(connector).await

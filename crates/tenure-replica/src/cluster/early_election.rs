@@ -44,7 +44,8 @@ impl EarlyElection {
     pub(crate) fn is_due(&mut self, now: Nanos, term: u64) -> bool {
         let is_due = self.at.is_some_and(|at| at <= now);
         if is_due {
-            let (failed, interval) = (term.saturating_sub(self.term), DELAY_MAX + self.delay(term));
+            let failed = term.saturating_sub(self.term);
+            let interval = DELAY_MAX + self.delay(term);
             self.at = (failed < FAILED_TERMS_MAX).then(|| now + Nanos(interval.0 << failed));
         }
         is_due

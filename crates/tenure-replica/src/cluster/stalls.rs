@@ -145,7 +145,8 @@ impl Stalls {
     pub(crate) fn applied(&mut self, applied: u64, committed: u64, last: Option<u64>, now: Nanos) {
         if std::mem::replace(&mut self.applied, applied) != applied {
             self.advanced_at = now;
-            (self.open_since, self.outrun_since) = (None, None);
+            self.open_since = None;
+            self.outrun_since = None;
         }
         self.is_behind = committed > applied;
         if last.is_some_and(|last| last > applied) {
@@ -154,7 +155,8 @@ impl Stalls {
                 self.outrun_since.get_or_insert(now);
             }
         } else {
-            (self.open_since, self.outrun_since) = (None, None);
+            self.open_since = None;
+            self.outrun_since = None;
         }
     }
 
@@ -189,7 +191,8 @@ impl Stalls {
 
     /// In most stalls, renewals fail early. Other requests do so only if they do not wait for a disk.
     pub(crate) fn timeouts(&self, bugs: Bugs) -> Timeouts {
-        let (early, request) = (self.election_timeout, self.request_timeout);
+        let early = self.election_timeout;
+        let request = self.request_timeout;
         match self.stall {
             None => Timeouts { renewal: request, request, fail_fast: request, longest: CLIENT_TIMEOUT_MAX },
             Some(Stall::Disks) if !bugs.has(Bug::StallFailsWrites) => {
@@ -205,7 +208,8 @@ impl Stalls {
 
     /// This member does not lead, or has no other member to hand the leadership to.
     pub(crate) fn cannot_step_down(&mut self) {
-        (self.leader, self.leaving) = (None, None);
+        self.leader = None;
+        self.leaving = None;
     }
 
     /// Whether the others have committed entries that this leader's disk has lacked for longer than equal disks differ.

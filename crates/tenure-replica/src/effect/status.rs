@@ -1,8 +1,10 @@
 //! What a member reports about itself. The server builds its metrics, health checks and the response to `Status` from it.
 
+use tenure_state::applied::AuthSettings;
 use tenure_state::command::Alarm;
 use tenure_state::ids::{HistoryId, MemberId, Nanos, Revision};
 
+use super::Failure;
 use crate::space_limit::Fit;
 
 /// The progress of another member, as known by the leader.

@@ -170,7 +170,8 @@ fn new_lease() -> impl Strategy<Value = NewLease> {
             claim,
             keys,
         )| {
-            let (grace, lifetime) = (Nanos(grace), Nanos(lifetime));
+            let grace = Nanos(grace);
+            let lifetime = Nanos(lifetime);
             let details = LeaseDetails {
                 holder,
                 user,

@@ -257,17 +257,21 @@ impl Recent {
         let is_lost = known.is_none() || !state.reaches_ended(ended_after);
 
         let is_asked = |id: &LeaseId| ids.is_empty() || ids.contains(id);
-        let (user, is_named) = (user.as_deref(), !ids.is_empty());
+        let user = user.as_deref();
+        let is_named = !ids.is_empty();
         let is_wanted = |id: &LeaseId| {
             is_asked(id) && (is_named || state.sees(user, *id) || state.sees_key_with(user, *id, &[]))
         };
-        let (mut live, mut ended, mut hidden) = (BTreeSet::new(), Vec::new(), BTreeSet::new());
+        let mut live = BTreeSet::new();
+        let mut ended = Vec::new();
+        let mut hidden = BTreeSet::new();
         let mut passed = BTreeSet::new();
         let mut add_ended = |lease: &Arc<EndedLease>| {
             if !is_asked(&lease.terms.id) {
                 return;
             }
-            let (is_hidden, lease) = (!state.sees_ended(user, lease), state.with_seen_keys(user, lease));
+            let is_hidden = !state.sees_ended(user, lease);
+            let lease = state.with_seen_keys(user, lease);
             if !is_hidden || is_named || !lease.keys.is_empty() {
                 hidden.extend(is_hidden.then_some(lease.terms.id));
                 ended.push(lease);
@@ -313,7 +317,8 @@ mod tests {
 
     #[test]
     fn a_lease_is_told_after_the_end_of_an_earlier_one_with_its_id() {
-        let (mut state, mut watch) = (State::new(), LeaseWatch::default());
+        let mut state = State::new();
+        let mut watch = LeaseWatch::default();
         state.set_slice_max(usize::MAX);
         let apply = |state: &mut State, watch: &mut LeaseWatch, command: Command| {
             let entry = Entry::new(state.applied() + 1, 1, command);

@@ -159,7 +159,8 @@ impl Leases {
                 leases.are_due = false;
                 continue;
             };
-            let (ttl, left) = (lease.terms.ttl, lease.base.saturating_sub(view.lease_clock));
+            let ttl = lease.terms.ttl;
+            let left = lease.base.saturating_sub(view.lease_clock);
             let passed = ttl.saturating_sub(left);
             leases.wait_max = leases.wait_max.min(Nanos(ttl.0 / TTL_PARTS));
             leases.are_due &= passed.0 > ttl.0 / PERIOD_PARTS;

@@ -301,7 +301,8 @@ impl Renewals {
             let found = renewed[renewed.binary_search_by_key(id, |renewed| renewed.id).ok()?];
             (found.is_whole || found.remaining.is_none()).then_some(found)
         };
-        let (member, life) = (self.member, self.life);
+        let member = self.member;
+        let life = self.life;
         for batch in batches.iter().filter(|batch| batch.member == member && batch.life == life) {
             let Entry::Occupied(mut own) = self.own.entry(batch.number) else { continue };
             own.get_mut().waiters.retain(|waiter| {
@@ -333,7 +334,9 @@ impl Renewals {
             });
             !own.waiters.is_empty()
         });
-        let (member, life, own) = (self.member, self.life, &self.own);
+        let member = self.member;
+        let life = self.life;
+        let own = &self.own;
         let is_ours = |batch: &ProposalId| batch.member == member && batch.life == life;
         self.queue.retain(|batch| !is_ours(batch) || own.contains_key(&batch.number));
         self.delay = self.delay.filter(|_| !self.queue.is_empty());
@@ -369,7 +372,8 @@ fn find_from(renewed: &[Renewed], from: usize, id: LeaseId) -> usize {
     let mut start = from;
     let mut step = 1;
     if renewed[from].id > id {
-        (start, step) = (0, renewed.len());
+        start = 0;
+        step = renewed.len();
     }
     while renewed.get(start + step).is_some_and(|renewed| renewed.id <= id) {
         start += step;

@@ -127,7 +127,9 @@ impl Unpack for Entry {
 
 impl MergedLease {
     fn pack(row: LeaseRow) -> MergedLease {
-        let (id, deadline, granted_at) = (row.terms.id, row.deadline, row.granted_at);
+        let id = row.terms.id;
+        let deadline = row.deadline;
+        let granted_at = row.granted_at;
         // Longer TTLs and fractions of a millisecond do not give the same row.
         let ttl_ms = (row.terms.ttl.0 / Nanos::from_millis(1).0) as u32;
         if row == plain(id, ttl_ms, deadline, granted_at) {
@@ -164,7 +166,8 @@ mod tests {
         fn the_last_change_of_each_lease_counts(
             changes in prop::collection::vec((0..30i64, 0..4u32), 0..200), every in 1..50usize,
         ) {
-            let (mut merged, mut expected) = (MergedLeases::default(), BTreeMap::new());
+            let mut merged = MergedLeases::default();
+            let mut expected = BTreeMap::new();
             for (number, (id, ttl)) in changes.into_iter().enumerate() {
                 let id = LeaseId(id);
                 let change = match ttl {

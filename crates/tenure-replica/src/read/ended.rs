@@ -118,7 +118,8 @@ impl EndedRead {
     }
 
     fn page(&mut self, state: &State, next: Option<PageEnd>) -> LeasePage {
-        let (ended, hidden) = (std::mem::take(&mut self.found), std::mem::take(&mut self.hidden));
+        let ended = std::mem::take(&mut self.found);
+        let hidden = std::mem::take(&mut self.hidden);
         LeasePage { clock: self.clock.max(state.clock()), ended, hidden, next, ..LeasePage::default() }
     }
 

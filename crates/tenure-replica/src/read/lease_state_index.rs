@@ -99,7 +99,8 @@ impl LeaseStateIndex {
     }
 
     pub(super) fn counts(&self, state: &State) -> LiveCounts {
-        let (pending, late) = (self.pending.len(), self.late.len());
+        let pending = self.pending.len();
+        let late = self.late.len();
         LiveCounts {
             active: state.lease_count() - pending - late,
             pending,
@@ -157,7 +158,8 @@ impl LeaseStateIndex {
 
     /// Whether a lease that was granted or renewed needs a look.
     fn is_stale(&self, row: &LeaseRow) -> bool {
-        let (id, details) = (row.terms.id, row.terms.details());
+        let id = row.terms.id;
+        let details = row.terms.details();
         if details.grace.is_zero() && details.resource.is_empty() && !row.terms.is_untimed() {
             return false;
         }

@@ -104,7 +104,8 @@ impl QueuesRead {
         for record in page.records.iter().filter(|record| !record.lease.is_none()) {
             if resource_of(&record.key, record.lease).as_ref() == Some(&queue.resource) {
                 if queue.claim_count == 0 || record.create < queue.token {
-                    (queue.token, queue.lease) = (record.create, record.lease);
+                    queue.token = record.create;
+                    queue.lease = record.lease;
                 }
                 queue.claim_count += 1;
             }

@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn old_dates_lose_a_little_precision() {
-        let (mut revision_times, last) = (RevisionTimes::default(), 1_000_000);
+        let mut revision_times = RevisionTimes::default();
+        let last = 1_000_000;
         let date = |revision: i64| START_MS + 1000 * revision.cast_unsigned();
         (1..=last).for_each(|revision| revision_times.note(Revision(revision), date(revision)));
         for revision in (1..=last).step_by(97) {

@@ -109,10 +109,13 @@ impl TableRead {
 
     /// Starts again with the current state.
     pub(super) fn restart(&mut self, state: &State) {
-        (self.at, self.applied) = (state.revision(), state.applied());
+        self.at = state.revision();
+        self.applied = state.applied();
         self.state_index = if self.needs_state_index() { Wait::Unasked } else { Wait::No };
         self.search.restart();
-        (self.rest, self.bytes, self.checked_count) = (None, 0, 0);
+        self.rest = None;
+        self.bytes = 0;
+        self.checked_count = 0;
         self.queues.clear();
         self.page =
             LeasePage { dates_unix_ms: std::mem::take(&mut self.page.dates_unix_ms), ..LeasePage::default() };
@@ -143,7 +146,8 @@ impl TableRead {
                 self.checked_count += 1;
             } else {
                 // Renewals that were applied meanwhile may be later than the request.
-                let (clock, query) = (self.clock.max(state.clock()), &self.search.query);
+                let clock = self.clock.max(state.clock());
+                let query = &self.search.query;
                 self.page.clock = clock;
                 let is_atomic = self.applied == state.applied();
                 self.page.is_atomic = is_atomic;
@@ -171,7 +175,8 @@ impl TableRead {
     fn wait_for(&mut self, state_index: &mut LeaseStateIndex, state: &State, looks: &mut usize) {
         match self.state_index {
             Wait::Round(round) if state_index.has_finished(round) => {
-                (self.state_index, self.at) = (Wait::No, state.revision());
+                self.state_index = Wait::No;
+                self.at = state.revision();
                 self.clock = self.clock.max(state_index.clock());
                 self.page.counts = self.search.query.counts.then(|| state_index.counts(state));
             }
@@ -208,7 +213,8 @@ impl TableRead {
         self.bytes += row.terms.details().holder.len();
         let claims_omitted = self.search.query.is_brief && state.lease_claim_count(id) > BRIEF_CLAIMS_MAX;
         let chosen = claims_omitted.then(|| brief_claims(&self.search.query, &row.terms));
-        let (usable_until, key_count) = (timing.usable_until(), state.lease_key_count(id));
+        let usable_until = timing.usable_until();
+        let key_count = state.lease_key_count(id);
         let cached =
             row.terms.details().cache_prefix.as_deref().and_then(|prefix| state.cache_prefix(prefix));
         self.page.live.push(LeaseInfo {

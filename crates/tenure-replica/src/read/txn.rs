@@ -50,7 +50,8 @@ struct Reading {
 impl TxnRead {
     pub(super) fn new(txn: Txn, state: &State, since: Nanos) -> TxnRead {
         assert!(txn.is_read_only(), "a transaction that writes goes through the log");
-        let (at, compacted) = (state.revision(), state.compacted());
+        let at = state.revision();
+        let compacted = state.compacted();
         let ops = txn.success.iter().chain(&txn.failure);
         let asked = ops.filter_map(|op| match op {
             Op::Range(range) if range.revision > 0 => Some(Revision(range.revision)),

@@ -116,7 +116,8 @@ fn ended_leases_take_a_limited_number_of_rows() {
         is_learner: false,
     };
     let first = Checkpoint::first(vec![member.clone()]);
-    let (term, membership) = (first.term, first.membership.clone());
+    let term = first.term;
+    let membership = first.membership.clone();
     let mut merged = MergedCheckpoint::default();
     merged.add(first);
     let mut state = State::first([member]);
@@ -261,7 +262,8 @@ fn large_ended_leases_are_limited_by_their_bytes_once_the_format_is_in_use() {
     store.apply(Command::UseFormat { format: HISTORY_FORMAT, history_id: Some(HistoryId(7)) });
     assert_eq!(counts(&store.state), (64, 80));
     expire(&mut store);
-    let (last, bytes) = (store.state.last_ended(), store.state.ended_bytes());
+    let last = store.state.last_ended();
+    let bytes = store.state.ended_bytes();
     assert!(bytes <= KEPT_BYTES_MAX + ARCHIVED_BYTES_MAX);
 
     store.reload();

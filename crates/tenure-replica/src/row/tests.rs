@@ -48,9 +48,11 @@ prop_compose! {
         texts: [String; 2], resource in bytes(0..20), times: [u64; 2], forget: bool, reserved: bool, any: bool,
         renewal_id: Option<i64>, prefix in prop::option::of(bytes(1..20)), broken in prop::option::of(broken()),
     ) -> LeaseDetails {
-        let ([holder, user], [grace, lifetime]) = (texts, times.map(Nanos));
+        let [holder, user] = texts;
+        let [grace, lifetime] = times.map(Nanos);
         let renewal_id = renewal_id.map_or(LeaseId::NONE, LeaseId);
-        let (cache_prefix, broken) = (prefix.map(|prefix| prefix[..].into()), broken.map(Arc::new));
+        let cache_prefix = prefix.map(|prefix| prefix[..].into());
+        let broken = broken.map(Arc::new);
         let details = LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved, renewal_id, cache_prefix, broken };
         if any { details } else { LeaseDetails::default() }
     }
@@ -108,7 +110,8 @@ prop_compose! {
         enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
         cache_prefixes in prop::collection::vec(cache_prefix(), 0..3),
     ) -> Head {
-        let ([row_count, clock], [term, applied]) = (numbers, counts);
+        let [row_count, clock] = numbers;
+        let [term, applied] = counts;
         let alarm = |kind| [Alarm::NoSpace, Alarm::Corrupt, Alarm::DiskFull, Alarm::Diverged, Alarm::Quota][kind];
         let meta = Meta {
             applied,
@@ -309,14 +312,16 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
 /// Released versions read these bytes, so they can never change.
 #[test]
 fn the_details_of_a_lease_have_these_bytes() {
-    let (key, plain_len) = (RowKey::Lease(LeaseId(5)).encode(), 5 * 8 + 4);
+    let key = RowKey::Lease(LeaseId(5)).encode();
+    let plain_len = 5 * 8 + 4;
     let content = |details: &LeaseDetails| {
         let row = lease_of(details.clone());
         let value = encode_change(&Change::Lease(row.clone())).expect("it is no deletion");
         assert_eq!(decode(&key, &value), Ok(Row::Lease(row)));
         unseal(&key, &value).expect("its checksum is right")[plain_len..].to_vec()
     };
-    let (times, texts) = (&[0; 16][..], &b"\x01\0\0\0h\0\0\0\0\x01\0\0\0r"[..]);
+    let times = &[0; 16][..];
+    let texts = &b"\x01\0\0\0h\0\0\0\0\x01\0\0\0r"[..];
     let old =
         LeaseDetails { holder: "h".into(), resource: "r".into(), reserved: true, ..LeaseDetails::default() };
     assert_eq!(content(&old), [times, &[2], texts].concat(), "as in format 6");
@@ -342,7 +347,8 @@ fn lease_of(details: LeaseDetails) -> LeaseRow {
 #[test]
 fn the_rows_of_users_roles_and_tokens_have_these_bytes() {
     let row = |row: AuthRow| {
-        let (key, value) = (RowKey::of_auth(&row).encode(), encode_change(&Change::Auth(row)));
+        let key = RowKey::of_auth(&row).encode();
+        let value = encode_change(&Change::Auth(row));
         let value = value.expect("it is no deletion");
         (key.to_vec(), unseal(&key, &value).expect("its checksum is right").to_vec())
     };

@@ -199,7 +199,8 @@ impl Replica {
             if !matches!(running.kind, Kind::Member { change: Some(_), .. }) {
                 return self.answer_at(revision, ticket, answer);
             }
-            let (state, member) = (&self.state, self.config.member);
+            let state = &self.state;
+            let member = self.config.member;
             let until = since + self.stalls.timeouts(self.bugs).write(timeout);
             if let Some(answer) =
                 self.membership_acks.wait(running.index, ticket, until, answer, state, member)

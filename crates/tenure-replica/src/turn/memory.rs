@@ -35,7 +35,8 @@ impl Replica {
             (Fetcher::Entry(index), _) if index <= self.state.applied() => {}
             (Fetcher::Entry(_), Some(records)) => {
                 self.state.fetch().expect("the entry has asked for them").supply(records);
-                (self.values.fetching_since, self.values.is_stuck) = (None, false);
+                self.values.fetching_since = None;
+                self.values.is_stuck = false;
             }
             (Fetcher::Entry(index), None) => self.halt(Halt::Unreadable { index }),
             (Fetcher::Read(ticket), Some(records)) => self.reads.supply(ticket, records),

@@ -97,7 +97,8 @@ impl Replica {
             Input::SnapshotSent { to, ok } => self.consensus.snapshot_sent(to, ok),
             Input::Snapshot(snapshot) => self.install(*snapshot, |state| state),
             Input::MoveLeader { ticket, to } => {
-                let (consensus, liveness) = (&self.consensus, &self.liveness);
+                let consensus = &self.consensus;
+                let liveness = &self.liveness;
                 match self.transfer.request(now, ticket, to, self.role, consensus, liveness) {
                     Some(answer) => self.answer(ticket, answer),
                     None => self.begin_transfer(now),
@@ -313,7 +314,8 @@ impl Replica {
             self.early_election.cancel();
             self.reads.revision_times.leader_heard(now, raft.commit, self.stalls.disk_waiting(now));
         }
-        let (term, index) = (raft.term, raft.commit);
+        let term = raft.term;
+        let index = raft.commit;
         if !self.consensus.receive(from, raft) {
             self.halt(Halt::LostLog { term, index });
         }

@@ -43,7 +43,8 @@ impl Replica {
             // The requests that wait for the alarm were refused in any case. The next one that is refused raises it again.
             self.alarm_applied();
         }
-        let (mut writes, mut renewals) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut renewals = Vec::new();
         self.proposals.expire(now, timeouts, |ticket| writes.push(ticket));
         writes.extend(self.membership_acks.expire(now));
         let overdue = if self.is_left_out(now) { Nanos::MAX } else { now.saturating_sub(timeouts.renewal) };
@@ -141,7 +142,8 @@ impl Replica {
 
     /// No leader was heard for an election timeout. Fails the waiting requests, so that clients can try another member.
     fn fail_without_leader(&mut self) {
-        let (mut unsent, mut unknown) = (Vec::new(), Vec::new());
+        let mut unsent = Vec::new();
+        let mut unknown = Vec::new();
         self.proposals.give_up_outgoing(|ticket| unsent.push(ticket));
         // These were sent to the last leader.
         self.proposals.keep_none();

@@ -31,7 +31,8 @@ impl Replica {
         if !self.role.is_leader {
             return Err(Failure::NotLeader);
         }
-        let (term, formats) = (self.role.term, self.formats.of_members(&self.state));
+        let term = self.role.term;
+        let formats = self.formats.of_members(&self.state);
         let format = formats.iter().map(|(_, format)| *format).fold(self.state.format(), u32::max);
         if self.formats.in_log(&self.state, term) >= format {
             return Ok(format);

@@ -86,7 +86,8 @@ pub(super) fn encode(out: &mut Vec<u8>, seed: u64, offset: u64, prev_synced: u64
     out.extend_from_slice(&term.to_le_bytes());
     out.extend_from_slice(&index.to_le_bytes());
     out.extend_from_slice(&prev_synced.to_le_bytes());
-    let (seed, offset) = (seed.to_le_bytes(), offset.to_le_bytes());
+    let seed = seed.to_le_bytes();
+    let offset = offset.to_le_bytes();
     let frame = &out[start..];
     let frame_crc = crc32c(&[&seed, &offset, frame]);
     let crc = crc32c(&[&seed, &offset, frame, payload]);
@@ -119,7 +120,8 @@ impl BodyRef<'_> {
 pub(super) fn broken_bytes(segment: &[u8], seed: u64, offset: u64) -> Option<u64> {
     let at = usize::try_from(offset).ok()?;
     let mut frame: [u8; FRAME_BYTES] = segment.get(at..at.checked_add(FRAME_BYTES)?)?.try_into().ok()?;
-    let (seed, place) = (seed.to_le_bytes(), offset.to_le_bytes());
+    let seed = seed.to_le_bytes();
+    let place = offset.to_le_bytes();
     let bytes_if_sound = |frame: &[u8; FRAME_BYTES]| {
         let sound = u32_at(frame, 36) == crc32c(&[&seed, &place, &frame[..CHECKED_BYTES]]);
         (sound && frame[4] != 0)
@@ -140,7 +142,8 @@ pub(super) fn broken_bytes(segment: &[u8], seed: u64, offset: u64) -> Option<u64
 pub(super) fn decode(segment: &[u8], seed: u64, offset: u64, data_from: u64) -> Result<(Record, u64), Bad> {
     let at = usize::try_from(offset).map_err(|_| Bad::Frame)?;
     let frame = at.checked_add(FRAME_BYTES).and_then(|end| segment.get(at..end)).ok_or(Bad::Frame)?;
-    let (seed, place) = (seed.to_le_bytes(), offset.to_le_bytes());
+    let seed = seed.to_le_bytes();
+    let place = offset.to_le_bytes();
     let checked = &frame[..CHECKED_BYTES];
     let prev_synced = u64_at(frame, 24);
     // These checks are true for all records. They are cheap, so a search through a segment need not compute a checksum for each place.
@@ -155,7 +158,8 @@ pub(super) fn decode(segment: &[u8], seed: u64, offset: u64, data_from: u64) -> 
     if u32_at(frame, 32) != crc32c(&[&seed, &place, checked, payload]) {
         return Err(Bad::Payload);
     }
-    let (term, index) = (u64_at(frame, 8), u64_at(frame, 16));
+    let term = u64_at(frame, 8);
+    let index = u64_at(frame, 16);
     if term > COUNT_MAX || index > COUNT_MAX {
         return Err(Bad::Count);
     }

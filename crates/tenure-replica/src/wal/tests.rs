@@ -157,7 +157,8 @@ impl Model {
         // A torn write can keep the first entry of a new term but lose the hard state of that term.
         let term = self.entries.last().map_or(self.applied.1, |entry| entry.term);
         if state.term < term {
-            (state.term, state.vote) = (term, 0);
+            state.term = term;
+            state.vote = 0;
         }
         let vote_survived = log.tail.vote.is_some_and(|vote| {
             (vote.term, vote.vote) == (log.hard_state.term, log.hard_state.vote)
@@ -399,7 +400,8 @@ fn a_broken_record_at_the_end_is_reported() {
             let log = recover(&files, (0, 0)).expect("it looks like a torn write");
             assert_eq!((log.entries.len(), log.tail.end), (1, end as u64 - 240), "bit {bit} of byte {byte}");
             // If the length is damaged, the size of the record is unknown.
-            let (bytes, is_len) = (log.tail.torn_bytes, byte < end - 236);
+            let bytes = log.tail.torn_bytes;
+            let is_len = byte < end - 236;
             assert!(bytes == 240 || is_len && bytes > 0, "bit {bit} of byte {byte}: {bytes}");
         }
     }
@@ -420,7 +422,8 @@ fn a_record_of_a_newer_version_is_not_a_torn_write() {
     let mut record = Vec::new();
     record::encode(&mut record, header.seed, end, end, record::BodyRef::Idle);
     record[4] = 99;
-    let (seed, place) = (header.seed.to_le_bytes(), end.to_le_bytes());
+    let seed = header.seed.to_le_bytes();
+    let place = end.to_le_bytes();
     let crc = crc32c(&[&seed, &place, &record[..32]]).to_le_bytes();
     record[32..36].copy_from_slice(&crc);
     record[36..40].copy_from_slice(&crc);

@@ -142,7 +142,8 @@ impl Writer {
         if self.offset + BodyRef::Idle.size() as u64 > self.capacity {
             return None;
         }
-        let (offset, mut bytes) = (self.offset, Vec::new());
+        let offset = self.offset;
+        let mut bytes = Vec::new();
         record::encode(&mut bytes, self.seed, offset, self.synced, BodyRef::Idle);
         self.offset += bytes.len() as u64;
         Some(WalOp::Write { segment: self.number, offset, bytes })

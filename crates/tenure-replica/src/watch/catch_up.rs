@@ -58,7 +58,8 @@ impl Hub {
                 self.scan = Some(Scan { next: record.at, ..scan });
                 return;
             }
-            let (event, number) = (|| state.event_of(record), self.scan_count);
+            let event = || state.event_of(record);
+            let number = self.scan_count;
             self.groups.add(record, event, |group| group.scan == number, &mut scan.runs, &mut effort);
         }
         self.finish_scan(scan, state, out);
@@ -79,7 +80,8 @@ impl Hub {
         let next = RevisionAt { main: from, sub: 0 };
         let records = state.history(next).expect("watchers that need compacted revisions are cancelled");
         let mut revisions = records.map(|record| record.at.main);
-        let (first, beyond) = (revisions.next(), revisions.nth(self.config.replay_limit - 1));
+        let first = revisions.next();
+        let beyond = revisions.nth(self.config.replay_limit - 1);
         // A revision with more changes than the limit is a part by itself.
         let end = first.zip(beyond).map_or(self.revision.next(), |(first, beyond)| beyond.max(first.next()));
         assert!(end > from, "a part of history without a revision");

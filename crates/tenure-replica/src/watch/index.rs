@@ -117,7 +117,8 @@ impl Index {
 
     /// Calls `found` for each group whose range contains `key`. Returns how many ranges it has looked at.
     pub(super) fn matches(&self, key: &[u8], mut found: impl FnMut(GroupKey)) -> usize {
-        let (mut matched, mut started) = (0, 0);
+        let mut matched = 0;
+        let mut started = 0;
         let mut all = |groups: &Groups| {
             matched += 1;
             groups.iter().for_each(|group| found(*group));

@@ -35,13 +35,16 @@ impl Hub {
         assert!(!self.is_publishing(), "entries are applied after the events of earlier ones are sent");
         let before = std::mem::replace(&mut self.revision, state.revision());
         let (Some(first), Some(last)) = (events.first(), events.last()) else { return };
-        let (from, to) = (first.record.at.main, last.record.at.main);
+        let from = first.record.at.main;
+        let to = last.record.at.main;
         assert!(
             self.watchers.len() == 0 || (from > before && to <= self.revision),
             "published {from} to {to}, but the present went from {before} to {}",
             self.revision
         );
-        let (events, runs, progress_asked) = (events.into_iter(), Runs::new(), BTreeSet::new());
+        let events = events.into_iter();
+        let runs = Runs::new();
+        let progress_asked = BTreeSet::new();
         self.publishing = Some(Publishing { from, events, runs, serving: None, progress_asked });
         self.keep_publishing(state, out);
     }

@@ -44,7 +44,8 @@ pub(super) struct Part {
 impl Run {
     /// Adds the next event. `prev`: the group gets previous versions.
     pub(super) fn push(&mut self, event: Event, prev: bool) {
-        let (revision, count) = (event.record.at.main, self.events.len() + 1);
+        let revision = event.record.at.main;
+        let count = self.events.len() + 1;
         let bytes = self.cuts.last().map_or(0, |cut| cut.bytes) + cost(&event, prev);
         self.cuts.pop_if(|cut| cut.revision == revision);
         self.cuts.push(Cut { revision, count, bytes });

@@ -14,7 +14,7 @@ mod messages;
 mod reads_ahead;
 mod renewals;
 mod restored;
-mod space_limit;
 mod slow_disks;
+mod space_limit;
 mod waiting;
 mod write_ids;

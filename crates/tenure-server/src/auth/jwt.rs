@@ -64,7 +64,8 @@ impl Jwt {
         }
         let (header, claims) = message.split_once('.')?;
         let read = |part: &str| serde_json::from_slice::<Value>(&BASE64.decode(part).ok()?).ok();
-        let (header, claims) = (read(header)?, read(claims)?);
+        let header = read(header)?;
+        let claims = read(claims)?;
         let now = OffsetDateTime::now_utc().unix_timestamp() as f64;
         // As on etcd, tokens from elsewhere can lack these claims.
         let is_current = claims.get("exp").is_none_or(|end| end.as_f64().is_some_and(|end| now < end))

@@ -144,9 +144,11 @@ mod tests {
 
     #[test]
     fn a_token_is_forgotten_with_its_ttl_and_with_each_change_of_users() {
-        let (known, (to_loop, _inbox)) = (Arc::<Known>::default(), mailbox());
+        let known = Arc::<Known>::default();
+        let (to_loop, _inbox) = mailbox();
         let handle = Handle::new(to_loop);
-        let (token, ttl) = (hash_of("token"), Duration::from_secs(300));
+        let token = hash_of("token");
+        let ttl = Duration::from_secs(300);
         let settings = AuthSettings { enabled: true, revision: 5 };
         let note = |expires: Instant| {
             let renew_at = Instant::now() + ttl;

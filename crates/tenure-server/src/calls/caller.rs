@@ -81,7 +81,8 @@ pub(crate) struct Caller {
 impl Caller {
     /// `method` is an index of [`METHODS`].
     pub(super) fn new(connection: Arc<Connection>, method: usize) -> Caller {
-        let (path, class) = (METHODS[method].0, Class::of(method));
+        let path = METHODS[method].0;
+        let class = Class::of(method);
         Caller {
             connection,
             path,

@@ -21,7 +21,8 @@ pub(crate) enum Ties {
 /// The lowest retained revision that rounds to `rounded`. If there is none, a compacted one, so that the watch fails.
 pub(crate) fn watch_start(rounded: Revision, ties: Ties, compacted: Revision) -> Revision {
     // Below a power of ten, the steps are smaller.
-    let (below, above) = (step(rounded.before()), step(rounded));
+    let below = step(rounded.before());
+    let above = step(rounded);
     let excludes_tie = ties == Ties::ToEven && below > 1 && rounded.0 / below % 2 == 1;
     let lowest = Revision(rounded.0 - below / 2 + i64::from(excludes_tie));
     // A compaction at the upper tie has removed all the rest of the group. A client that then reads the keys again starts above it.

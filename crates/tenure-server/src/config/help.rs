@@ -65,7 +65,8 @@ pub fn version() -> String {
         "aarch64" => "arm64",
         other => other,
     };
-    let (tenure, os) = (env!("CARGO_PKG_VERSION"), std::env::consts::OS);
+    let tenure = env!("CARGO_PKG_VERSION");
+    let os = std::env::consts::OS;
     format!(
         "etcd Version: {ETCD_VERSION}\nGit SHA: Tenure-{tenure}\nGo Version: none (Tenure {tenure}, in Rust)\n\
          Go OS/Arch: {os}/{arch}\n"

@@ -209,7 +209,8 @@ impl Settings {
         if !dir.as_os_str().is_empty() {
             return dir;
         }
-        let (ours, etcds) = (format!("{name}.tenure"), format!("{name}.etcd"));
+        let ours = format!("{name}.tenure");
+        let etcds = format!("{name}.etcd");
         let (default, other) = if layout == Layout::Etcd { (etcds, ours) } else { (ours, etcds) };
         if !Path::new(&default).exists() && Path::new(&other).exists() {
             self.warn(format!(

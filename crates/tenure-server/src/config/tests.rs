@@ -163,7 +163,8 @@ fn every_flag_of_etcd_is_known_and_takes_its_default() {
         assert!(known.contains(name), "--{name}");
     }
     for flag in FLAGS {
-        let (name, default) = (flag.name, flag.default);
+        let name = flag.name;
+        let default = flag.default;
         serve(&[&format!("--{name}={default}")]);
         assert!(flag.help.ends_with('.'), "--{name}: {}", flag.help);
         if let Support::Ignored(why) | Support::Refused(why) = flag.support {

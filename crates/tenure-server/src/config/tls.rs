@@ -127,14 +127,16 @@ impl Settings {
             let shared = SHARED.into_iter().filter(|_| flags == &CLIENTS);
             let changed: Vec<_> = flags.all().chain(shared).filter(|name| self.is_changed(name)).collect();
             for name in changed {
-                let (origin, listen) = (self.origin(name), flags.listen);
+                let origin = self.origin(name);
+                let listen = flags.listen;
                 self.warn(format!("{origin} has no effect: no URL in --{listen} begins with https://"));
             }
             return None;
         }
         let certificate = self.pair(flags.certificate, flags.key);
         if certificate.is_some() && self.switch(flags.auto) {
-            let (auto, certificate) = (flags.auto, flags.certificate);
+            let auto = flags.auto;
+            let certificate = flags.certificate;
             self.warn(format!("--{auto} has no effect: --{certificate} is set"));
         }
         let is_alone = [flags.certificate, flags.key].iter().any(|name| self.is_refused(name));
@@ -157,9 +159,10 @@ impl Settings {
                 self.refuse(flags.certificate, "members verify each other; set --peer-trusted-ca-file, too");
             }
         }
-        let (min_version, max_version) = (self.version("tls-min-version"), self.version("tls-max-version"));
-        let (min_version, max_version) =
-            (min_version.unwrap_or(TlsVersion::V1_2), max_version.unwrap_or(TlsVersion::V1_3));
+        let min_version = self.version("tls-min-version");
+        let max_version = self.version("tls-max-version");
+        let min_version = min_version.unwrap_or(TlsVersion::V1_2);
+        let max_version = max_version.unwrap_or(TlsVersion::V1_3);
         let cipher_suites = self.list("cipher-suites");
         if min_version > max_version && !self.is_refused("tls-min-version") {
             self.refuse("tls-min-version", "it is newer than --tls-max-version");
@@ -168,7 +171,8 @@ impl Settings {
             self.refuse("cipher-suites", "they cannot be chosen for TLS 1.3, which has only secure ones");
         }
         let names = |name: &str| if name.is_empty() { Vec::new() } else { self.list(name) };
-        let (hostnames, common_names) = (names(flags.hostnames), names(flags.common_names));
+        let hostnames = names(flags.hostnames);
+        let common_names = names(flags.common_names);
         Some(TlsConfig {
             flags,
             certificate,

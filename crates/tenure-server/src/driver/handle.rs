@@ -527,7 +527,8 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async {
             ReplyQueue::install();
-            let ((one, mut ones), (other, mut others)) = (pair(), pair());
+            let (one, mut ones) = pair();
+            let (other, mut others) = pair();
             forget(&one, 1);
             forget(&other, 2);
             forget(&one, 3);

@@ -143,7 +143,8 @@ impl Outgoing {
 
     /// Never waits. The maximum size is divided among `members`, except that of forwarded writes.
     pub(crate) fn offer(&self, message: Message, members: usize) -> Offered {
-        let (bytes, is_forwarded) = (weight(&message), matches!(message, Message::Forward { .. }));
+        let bytes = weight(&message);
+        let is_forwarded = matches!(message, Message::Forward { .. });
         let share = if is_forwarded { FORWARDED_BYTES_MAX } else { BYTES_MAX / members.max(1) };
         let queued = self.depth.bytes(is_forwarded);
         // Only the loop adds messages, so in the meantime the queue can only shrink.

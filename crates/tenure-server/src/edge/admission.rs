@@ -106,7 +106,9 @@ impl Release {
 
     /// The transaction may only delete single keys, and read a few.
     pub(super) fn of_txn(txn: &pb::TxnRequest) -> Option<Release> {
-        let (mut keys, mut unread, mut op_count) = (Vec::new(), vec![txn], 0);
+        let mut keys = Vec::new();
+        let mut unread = vec![txn];
+        let mut op_count = 0;
         while let Some(txn) = unread.pop() {
             op_count += txn.compare.len() + txn.success.len() + txn.failure.len();
             if op_count > RELEASE_OPS_MAX {
@@ -151,9 +153,11 @@ impl Release {
 
 fn refuse(ctx: &Context, caller: &Caller, client: &Client) -> Status {
     ctx.clients.count_limited(client);
-    let (origin, program) = (&client.origin, client.program.as_str());
+    let origin = &client.origin;
+    let program = client.program.as_str();
     if let Some(left_out) = ctx.refusal_log.should_log(&format!("{origin:?} {program}")) {
-        let (client, user) = (caller.address().map(tracing::field::display), origin.user.as_deref());
+        let client = caller.address().map(tracing::field::display);
+        let user = origin.user.as_deref();
         tracing::warn!(
             client,
             user,

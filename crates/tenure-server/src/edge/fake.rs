@@ -64,7 +64,8 @@ fn storage() -> Arc<Storage> {
     let options = StorageOptions { unsafe_no_fsync: true, ..StorageOptions::small() };
     let origin = Origin { cluster: CLUSTER, member: MEMBER };
     let fresh = Fresh { origin, members: Vec::new() };
-    let (tell, timings) = (Arc::new(|_| {}), Timings::default());
+    let tell = Arc::new(|_| {});
+    let timings = Timings::default();
     let opened = Storage::open(root.path(), &options, Some(fresh), tell, timings, &mut |_| {});
     Arc::new(opened.expect("an empty directory opens").1)
 }

@@ -82,7 +82,8 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> GateFuture<S::Future> {
         let is_auth_enabled = self.ctx.auth.is_enabled();
-        let (ctx, make) = (&self.ctx, self.make);
+        let ctx = &self.ctx;
+        let make = self.make;
         let mut serve = |request: http::Request<Body>| {
             if is_auth_enabled {
                 return Ok(Serving::Later(Box::pin(serve_as_user(Arc::clone(ctx), make, request))));
@@ -90,7 +91,8 @@ where
             admit(ctx, None, request.headers(), request.extensions())
                 .map(|()| Serving::Directly(self.service.call(request)))
         };
-        let (method, headers) = (request.uri().path(), request.headers());
+        let method = request.uri().path();
+        let headers = request.headers();
         let is_text = |value: &http::HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
         let is_true = |name: &http::HeaderName| headers.get(name).is_some_and(|value| value == "true");
         let error_rewriter = ErrorRewriter {

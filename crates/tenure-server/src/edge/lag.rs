@@ -29,7 +29,8 @@ impl Context {
 
 /// Resolves with the error that ends a watch. A client that requires a leader expects such errors, so it is sent away earlier.
 pub(super) fn end_of_watch(ctx: &Context, requires_leader: bool) -> impl Future<Output = Status> + use<> {
-    let (left_behind, stuck) = (ctx.lags(Lag::LeftBehind), ctx.lags(Lag::Stuck));
+    let left_behind = ctx.lags(Lag::LeftBehind);
+    let stuck = ctx.lags(Lag::Stuck);
     // This client may know no other member. So its watch gets time to deliver what a slow disk still persists.
     let grace_period = (*ctx.lag.borrow() > Lag::None).then_some(ctx.limits.request_timeout);
     let left_behind = async move {

@@ -164,7 +164,8 @@ impl Leases {
 fn subject<'a>(caller: &Caller, leases: impl IntoIterator<Item = &'a Valid<NewLease>>) -> Subject {
     let mut subject = Subject { keys: Some(Vec::new()), ..Subject::default() };
     for lease in leases.into_iter().take(if caller.is_audited() { usize::MAX } else { 1 }) {
-        let (id, resource) = (lease.terms.id, &lease.terms.details().resource);
+        let id = lease.terms.id;
+        let resource = &lease.terms.details().resource;
         let claim = (!resource.is_empty()).then(|| claim_key(resource, id));
         subject.leases.push(id);
         for key in claim.into_iter().chain(lease.keys.iter().map(|(key, _)| key.clone())) {

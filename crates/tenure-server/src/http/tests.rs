@@ -118,7 +118,8 @@ async fn reasons_to_be_unhealthy() {
     alarmed.status.member = MemberId(2);
     assert_eq!(get(alarmed.clone(), "/health").await, unhealthy("ALARM NOSPACE"), "its own disk is full");
     assert_eq!(get(alarmed.clone(), "/readyz").await.0, 200, "it serves what it can");
-    (alarmed.status.member, alarmed.status.is_out_of_space) = (MemberId(1), true);
+    alarmed.status.member = MemberId(1);
+    alarmed.status.is_out_of_space = true;
     assert_eq!(get(alarmed.clone(), "/health").await, unhealthy("ALARM NOSPACE"));
     assert_eq!(get(alarmed.clone(), "/health?exclude=NOSPACE").await.0, 200);
     assert_eq!(get(alarmed.clone(), "/readyz").await.0, 200, "a full store is still ready to serve reads");

@@ -70,7 +70,8 @@ impl Requests {
                 self.ready_sent += len;
                 break;
             }
-            (self.ready, self.ready_sent) = (Vec::new(), 0);
+            self.ready = Vec::new();
+            self.ready_sent = 0;
             let before = buf.filled().len();
             ready!(Pin::new(&mut *socket).poll_read(cx, buf))?;
             let read = &buf.filled()[before..];
@@ -171,7 +172,8 @@ impl Requests {
 fn block(first: Head, data: &[u8]) -> Next {
     let mut fragments: Cow<[u8]> = Cow::Borrowed(&[]);
     let mut priority: &[u8] = &[];
-    let (mut head, mut len) = (first, 0);
+    let mut head = first;
+    let mut len = 0;
     loop {
         let end = len + HEAD_BYTES + head.payload_bytes;
         if end > BLOCK_BYTES_MAX {
@@ -215,7 +217,8 @@ fn without_padding(mut payload: &[u8], flags: u8) -> Option<(&[u8], &[u8])> {
 /// The header block with a valid `:authority`. `None` if nothing needs to be replaced.
 fn repaired(block: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::new();
-    let (mut rest, mut copied) = (block, 0);
+    let mut rest = block;
+    let mut copied = 0;
     while let Some(&first) = rest.first() {
         // RFC 7541, section 6: what kind of field this is, and how many bits its index has.
         let (is_literal, bits) = match first {
@@ -326,7 +329,8 @@ mod huffman {
     /// Symbols in the order of their codes.
     static SYMBOLS: [u8; 256] = {
         let mut symbols = [0; 256];
-        let (mut bits, mut at) = (0, 0);
+        let mut bits = 0;
+        let mut at = 0;
         while bits <= BITS_MAX {
             let mut symbol = 0;
             while symbol < 256 {
@@ -356,7 +360,10 @@ mod huffman {
     pub(super) fn decode(data: &[u8]) -> Option<Vec<u8>> {
         let mut text = Vec::with_capacity(data.len() * 8 / ZERO_BITS);
         // The bits since the last symbol, the first code of this length, and its position among the symbols.
-        let (mut code, mut bits, mut first, mut place) = (0, 0, 0, 0);
+        let mut code = 0;
+        let mut bits = 0;
+        let mut first = 0;
+        let mut place = 0;
         for at in 0..data.len() * 8 {
             code = code << 1 | u32::from(data[at / 8] >> (7 - at % 8) & 1);
             first <<= 1;
@@ -364,7 +371,10 @@ mod huffman {
             let count = *COUNTS.get(bits)?;
             if code - first < count {
                 text.push(SYMBOLS[(place + code - first) as usize]);
-                (code, bits, first, place) = (0, 0, 0, 0);
+                code = 0;
+                bits = 0;
+                first = 0;
+                place = 0;
             } else {
                 first += count;
                 place += count;

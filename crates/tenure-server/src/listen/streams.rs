@@ -86,7 +86,8 @@ impl Streams {
             let Some((head, code)) = self.start[..self.start_len].split_first_chunk() else { continue };
             let head = Head::read(head);
             if head.kind != RESET {
-                (self.start_len, self.rest) = (0, head.payload_bytes);
+                self.start_len = 0;
+                self.rest = head.payload_bytes;
             } else if self.start_len == RESET_BYTES {
                 error_count += usize::from(code != NO_ERROR && code != CANCEL);
                 self.open.remove(&head.stream_id());

@@ -108,7 +108,8 @@ fn serve_with(
     config: &Config,
     request_memory: impl FnOnce(RequestMemory) -> RequestMemory,
 ) -> Running {
-    let (urls, metrics_urls) = (bound.client_urls().to_vec(), bound.metrics_urls().to_vec());
+    let urls = bound.client_urls().to_vec();
+    let metrics_urls = bound.metrics_urls().to_vec();
     let metrics = Arc::new(Metrics::new(MemberId(1), 1, false));
     let room = Arc::new(ResponseMemory::new(config.response_memory_bytes, &metrics));
     let http = Arc::new(Http {
@@ -421,7 +422,8 @@ const PING: &[u8] = &[0, 0, 8, 6, 0, 0, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8];
 /// Reads until the server closes the connection.
 fn read_to_end(mut stream: TcpStream) -> Vec<u8> {
     stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a time");
-    let (mut all, mut piece) = (Vec::new(), [0; 4096]);
+    let mut all = Vec::new();
+    let mut piece = [0; 4096];
     loop {
         match stream.read(&mut piece) {
             Ok(0) => return all,
@@ -693,7 +695,9 @@ async fn tls_connections_are_served_and_stalled_handshakes_time_out() {
     let mut bound = Bound::bind(&config).expect("free addresses");
     bound.waits.opening = SHORT_TIMEOUT;
     let running = serve(bound, &config);
-    let (secured, plain, metrics) = (&running.urls[0], &running.urls[1], &running.metrics_urls[0]);
+    let secured = &running.urls[0];
+    let plain = &running.urls[1];
+    let metrics = &running.metrics_urls[0];
     assert!(secured.to_string().starts_with("https://127.0.0.1:"));
     for url in [secured, metrics] {
         let stream = TcpStream::connect(address(url)).expect("a connection");

@@ -144,7 +144,8 @@ impl Worker {
         held: Held,
         secured: mpsc::UnboundedSender<Secured>,
     ) {
-        let (metrics, wait) = (self.metrics.clone(), self.waits.opening);
+        let metrics = self.metrics.clone();
+        let wait = self.waits.opening;
         let mut stopping = self.stopping.clone();
         tokio::spawn(async move {
             let accept = async {

@@ -69,7 +69,8 @@ fn boot_time() -> Option<f64> {
 fn network_octets() -> Option<(u64, u64)> {
     let netstat = fs::read_to_string("/proc/self/net/netstat").ok()?;
     let mut lines = netstat.lines().filter_map(|line| line.strip_prefix("IpExt:"));
-    let (names, values) = (lines.next()?, lines.next()?);
+    let names = lines.next()?;
+    let values = lines.next()?;
     let value = |wanted: &str| {
         let position = names.split_whitespace().position(|name| name == wanted)?;
         values.split_whitespace().nth(position)?.parse().ok()

@@ -38,7 +38,8 @@ pub(crate) fn anonymous_bytes() -> Option<u64> {
 pub(crate) fn usage() -> Usage {
     // Reading the directory uses a descriptor itself, which is not counted.
     let descriptor_count = fs::read_dir("/dev/fd").ok().map(|all| all.count().saturating_sub(1));
-    let (id, mut system) = (Pid::from_u32(std::process::id()), System::new());
+    let id = Pid::from_u32(std::process::id());
+    let mut system = System::new();
     let memory = ProcessRefreshKind::nothing().without_tasks().with_memory();
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, memory);
     let process = system.process(id);

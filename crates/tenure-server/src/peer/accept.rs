@@ -247,7 +247,8 @@ async fn forward_to_loop(
     let label = label(admitted.member);
     let received = roster.metrics.peers.received_bytes.with_label_values(&[&label]);
     // Messages that have only arrived in part, and the bytes received since the last complete one.
-    let (mut pieces, mut bytes) = (Pieces::default(), 0);
+    let mut pieces = Pieces::default();
+    let mut bytes = 0;
     loop {
         let (inputs, taken) = decode(admitted.member, &mut pieces, &mut arrived)?;
         received.inc_by(taken as u64);

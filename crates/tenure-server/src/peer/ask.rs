@@ -75,14 +75,16 @@ pub(crate) fn probe_all(urls: &[String], each: Duration) -> io::Result<Vec<Found
 /// If a member is removed before any other one has connected to it, none tells it to stop. So until it knows its cluster, it asks whether
 /// it is still a member, and tells the loop if it is not. While it is a member, it dials the others.
 pub(super) async fn still_belongs(roster: Rc<Roster>) {
-    let (me, every) = (&roster.me, roster.me.election_timeout);
+    let me = &roster.me;
+    let every = roster.me.election_timeout;
     let mut missing = 0;
     loop {
         sleep(every).await;
         if roster.known().is_some() {
             return;
         }
-        let (mut answers, mut listed) = (0, false);
+        let mut answers = 0;
+        let mut listed = false;
         for url in &me.seed_urls {
             let Ok(Ok(known)) = timeout(every, ask(me.tls.as_deref(), url, every)).await else { continue };
             if known.cluster == me.cluster {

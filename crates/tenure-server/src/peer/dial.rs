@@ -66,7 +66,8 @@ async fn keep_connected(roster: Rc<Roster>, target: Rc<Target>) {
                 if std::mem::take(&mut lost) {
                     roster.tell(ToLoop::Tell(Input::PeerLost { member: to, refused: false }));
                 }
-                (pause, again) = (PAUSE_MIN, 0);
+                pause = PAUSE_MIN;
+                again = 0;
                 said.clear();
                 let end = send(&roster, &target, stream, arrived, &found).await;
                 match end {
@@ -137,7 +138,8 @@ async fn send(
     let (outgoing, waiting) = queue(metrics.queue_bytes.with_label_values(&[&label]), Arc::downgrade(&wire));
     let _connected = target.connect(roster);
     tracing::info!(member = %to, "connected to a member");
-    let (entry_format, holds_formats) = (entry_format_of(found), found.holds_formats);
+    let entry_format = entry_format_of(found);
+    let holds_formats = found.holds_formats;
     roster.tell(ToLoop::PeerConnected { member: to, entry_format, holds_formats, outgoing });
     let peer_address = match peer_address {
         Ok(peer_address) => peer_address,

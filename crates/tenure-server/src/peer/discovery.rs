@@ -58,7 +58,8 @@ async fn discover_with(resolver: &TokioResolver, config: &Config, discovery: &Di
 /// The URLs in the records of both services. As on etcd, it is enough if one of them has records.
 async fn peer_urls(resolver: &TokioResolver, discovery: &Discovery) -> Result<BTreeSet<String>> {
     let suffix = if discovery.name.is_empty() { String::new() } else { format!("-{}", discovery.name) };
-    let (mut urls, mut missing) = (BTreeSet::new(), Vec::new());
+    let mut urls = BTreeSet::new();
+    let mut missing = Vec::new();
     for (service, scheme) in [("etcd-server-ssl", "https"), ("etcd-server", "http")] {
         let name = format!("_{service}{suffix}._tcp.{}", discovery.domain);
         match targets(resolver, &name).await {
@@ -100,7 +101,8 @@ async fn own_url(resolver: &TokioResolver, urls: &BTreeSet<String>, advertised: 
     for url in advertised {
         own.extend(addresses(resolver, url).await.into_iter().map(|address| (scheme(url), address)));
     }
-    let (mut found, mut tried) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut tried = Vec::new();
     for url in urls {
         let addresses = addresses(resolver, url).await;
         if advertised.iter().any(|own| own.eq_ignore_ascii_case(url))

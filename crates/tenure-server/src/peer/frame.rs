@@ -60,7 +60,8 @@ pub(super) fn take(arrived: &mut BytesMut, max: usize) -> Result<Option<Bytes>, 
 /// Like [`take`], if the frame has these flags.
 fn take_flagged(arrived: &mut BytesMut, max: usize, flags: u32) -> Result<Option<Bytes>, FrameError> {
     let Some(mut head) = arrived.get(..HEAD_BYTES) else { return Ok(None) };
-    let (len, sum) = ((head.get_u32_le() ^ flags) as usize, head.get_u32_le());
+    let len = (head.get_u32_le() ^ flags) as usize;
+    let sum = head.get_u32_le();
     if len > max {
         let is_text = arrived[..HEAD_BYTES].iter().all(|byte| byte.is_ascii_graphic() || *byte == b' ');
         return Err(if is_text { FrameError::Text } else { FrameError::TooLarge { len, max } });
@@ -123,7 +124,8 @@ mod tests {
             for body in &bodies {
                 put(&mut stream, body);
             }
-            let (mut arrived, mut taken) = (BytesMut::new(), Vec::new());
+            let mut arrived = BytesMut::new();
+            let mut taken = Vec::new();
             let mut rest = &stream[..];
             while !rest.is_empty() {
                 let (now, later) = rest.split_at(random.random_range(1..=rest.len().min(5000)));
@@ -153,7 +155,9 @@ mod tests {
 
     #[test]
     fn any_changed_bit_is_found() {
-        let (mut whole, mut piece, mut last) = (Vec::new(), Vec::new(), Vec::new());
+        let mut whole = Vec::new();
+        let mut piece = Vec::new();
+        let mut last = Vec::new();
         put(&mut whole, b"a body");
         put_piece(&mut piece, b"a body", false);
         put_piece(&mut last, b"a body", true);
@@ -177,7 +181,8 @@ mod tests {
         put_piece(&mut stream, &[2; 5000], false);
         put_piece(&mut stream, b"", true);
         put(&mut stream, b"behind");
-        let (mut pieces, mut arrived) = (Pieces::default(), BytesMut::from(&stream[..]));
+        let mut pieces = Pieces::default();
+        let mut arrived = BytesMut::from(&stream[..]);
         let mut next = || pieces.take(&mut arrived, 10_000).unwrap();
         assert_eq!(next().as_deref(), Some(&b"between"[..]));
         assert_eq!(next(), Some([[1; 5000], [2; 5000]].concat().into()));

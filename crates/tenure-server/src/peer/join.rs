@@ -140,7 +140,8 @@ fn other_cluster<'a>(
     if named.is_empty() || others.iter().any(is_named) {
         return None;
     }
-    let (root, cluster) = (config.data_dir.display(), identity.cluster);
+    let root = config.data_dir.display();
+    let cluster = identity.cluster;
     let names = named.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     Some(if others.is_empty() {
         format!(

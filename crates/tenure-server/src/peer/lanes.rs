@@ -117,7 +117,9 @@ mod tests {
         push(&mut lanes, write(1 << 20));
         push(&mut lanes, write(10));
         push(&mut lanes, raft(RaftKind::Append));
-        let (mut pieces, mut arrived, mut taken) = (frame::Pieces::default(), BytesMut::new(), Vec::new());
+        let mut pieces = frame::Pieces::default();
+        let mut arrived = BytesMut::new();
+        let mut taken = Vec::new();
         let mut writes = 0;
         while !lanes.is_empty() {
             if writes == 3 {

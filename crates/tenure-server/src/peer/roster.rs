@@ -131,7 +131,9 @@ impl Caller {
         let now = Instant::now();
         let waits = self.rival.filter(|(life, _)| *life == hello.life && self.is_read.get());
         let (_, since) = *self.rival.insert(waits.unwrap_or((hello.life, now)));
-        let (member, later, own) = (MemberId(hello.from), hello.incarnation, self.incarnation);
+        let member = MemberId(hello.from);
+        let later = hello.incarnation;
+        let own = self.incarnation;
         if now.duration_since(since) < seems_alive_max {
             let why = format!(
                 "another process of member {member} (start {own} of its directory) is still connected; this one \
@@ -327,7 +329,9 @@ impl Roster {
         }
         // Needs no limit, because this member waits for at most two connections from the caller: one for messages, and one for a snapshot.
         let (words, said) = mpsc::unbounded_channel();
-        let (incarnation, life, epoch) = (hello.incarnation, hello.life, hello.epoch);
+        let incarnation = hello.incarnation;
+        let life = hello.life;
+        let epoch = hello.epoch;
         let timing = hello::timing_of(hello);
         let is_read = Rc::new(Cell::new(true));
         let inbox = {

@@ -191,7 +191,8 @@ async fn send(roster: &Roster, to: MemberId, source: Source) -> Result<u64, Stri
     let mut sending = Sending::new(waiting);
     // Gives up if there is no progress for this long, even on new connections.
     let progress_timeout = 2 * roster.me.snapshot_stall_max;
-    let (mut farthest, mut until) = (0, Instant::now() + progress_timeout);
+    let mut farthest = 0;
+    let mut until = Instant::now() + progress_timeout;
     loop {
         let (stream, arrived, answer) = opened;
         sending.go_to(answer.have_bytes)?;
@@ -201,7 +202,8 @@ async fn send(roster: &Roster, to: MemberId, source: Source) -> Result<u64, Stri
             Err(Broken::Link(why)) => why,
         };
         if sending.at() > farthest {
-            (farthest, until) = (sending.at(), Instant::now() + progress_timeout);
+            farthest = sending.at();
+            until = Instant::now() + progress_timeout;
         } else if Instant::now() >= until {
             return Err(why);
         }

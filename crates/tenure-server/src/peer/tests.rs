@@ -187,7 +187,8 @@ fn heard(input: Input) -> Heard {
 }
 
 fn pair() -> (Node, Node) {
-    let (mut a, mut b) = (Node::start(1), Node::start(2));
+    let mut a = Node::start(1);
+    let mut b = Node::start(2);
     let members = vec![member(1, &a.url), member(2, &b.url)];
     a.peers.members(members.clone());
     a.expect(Heard::Connected(2));
@@ -292,7 +293,8 @@ fn messages_arrive_in_the_order_that_they_were_sent_in() {
         }
     }
     // Short messages may overtake long ones. Otherwise the order stays the same.
-    let (mut short, mut long) = (0, 0);
+    let mut short = 0;
+    let mut long = 0;
     while short < 2000 || long < 2000 {
         let Some(Heard::From(1, message)) = b.hear() else { panic!("nothing more came") };
         if message == named(short) {
@@ -382,7 +384,8 @@ fn a_member_that_takes_nothing_is_lost_and_not_refused() {
 fn a_member_that_does_not_read_costs_bounded_memory_and_nobody_elses_time() {
     // The timeout is so long that the connection to the member that does not read is not lost.
     let patient = |me: &mut Me| me.election_timeout = 2 * TEST_TIMEOUT;
-    let (mut a, mut c) = (Node::start_with(1, patient), Node::start_with(3, patient));
+    let mut a = Node::start_with(1, patient);
+    let mut c = Node::start_with(3, patient);
     let (deaf, url) = listener();
     let members = vec![member(1, &a.url), member(2, &url), member(3, &c.url)];
     a.peers.members(members);
@@ -585,7 +588,8 @@ fn a_member_that_joins_is_not_stopped_by_one_of_three_that_is_behind() {
 
 #[test]
 fn a_caller_that_is_not_known_yet_is_heard_and_answered() {
-    let (mut a, mut c) = (Node::start(1), Node::start(3));
+    let mut a = Node::start(1);
+    let mut c = Node::start(3);
     a.peers.members(vec![member(1, &a.url)]);
     c.peers.members(vec![member(1, &a.url), member(3, &c.url)]);
     c.expect(Heard::Connected(1));
@@ -617,7 +621,8 @@ fn a_caller_that_is_not_known_yet_is_heard_and_answered() {
 
 #[test]
 fn a_member_that_moved_is_found() {
-    let (mut a, mut b) = (Node::start(1), Node::start(2));
+    let mut a = Node::start(1);
+    let mut b = Node::start(2);
     let (nobody, url) = listener();
     drop(nobody);
     a.peers.members(vec![member(1, &a.url), member(2, &url)]);

@@ -192,7 +192,8 @@ mod tests {
                 .zip(ports)
                 .map(|((at, lease), port)| singles.renew(at, port, lease))
                 .collect();
-            let (first, other) = (Pace::Periodic { idle: ms(3000) }, Pace::Unknown);
+            let first = Pace::Periodic { idle: ms(3000) };
+            let other = Pace::Unknown;
             assert_eq!(paces, [other, other, other, first, other, other], "{ports:?}");
         }
     }

@@ -56,8 +56,10 @@ impl Compactor {
     async fn by_span(&self, handle: &Handle, span: Duration, note: Note) {
         let every = sample_every(span);
         let mut ages = note.read().and_then(|text| Ages::decode(&text)).unwrap_or_default();
-        let (started, before) = (Instant::now(), ages.now());
-        let (mut save_at, mut is_saved) = (Duration::ZERO, true);
+        let started = Instant::now();
+        let before = ages.now();
+        let mut save_at = Duration::ZERO;
+        let mut is_saved = true;
         while let Ok((_, status)) = handle.status().await {
             let running = started.elapsed();
             ages.sample(before + running, every, status.revision, status.compacted);
@@ -100,7 +102,8 @@ fn needs_space(status: &Status) -> bool {
 
 /// Returns whether it succeeded. Logs only the first of several failures.
 async fn save(note: &Note, ages: &Ages, was_saved: bool) -> bool {
-    let (note, text) = (note.clone(), ages.encode());
+    let note = note.clone();
+    let text = ages.encode();
     // Other tasks of this thread must not wait for the disk.
     let Ok(Err(error)) = tokio::task::spawn_blocking(move || note.write(&text)).await else { return true };
     if was_saved {

@@ -21,7 +21,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// Compacts until the loop has ended.
 pub(crate) async fn run(handle: Handle, forecast: Arc<Forecast>) {
     let pressure = &handle.published_status().pressure;
-    let (mut level, log) = (pressure.subscribe(), LogLimiter::per_minute());
+    let mut level = pressure.subscribe();
+    let log = LogLimiter::per_minute();
     while let Ok((_, status)) = handle.status().await {
         let limit = forecast.limit(&status);
         pressure.set_limit(limit);
@@ -78,7 +79,8 @@ mod tests {
             (7, JUMP + 400, 400, JUMP + 50),
             (JUMP + 50, JUMP + 90, 400, JUMP + 60),
         ] {
-            let (compacted, revision) = (Revision(compacted), Revision(revision));
+            let compacted = Revision(compacted);
+            let revision = Revision(revision);
             let stats = Stats { records, ..Stats::default() };
             assert_eq!(next_step(&Status { compacted, revision, stats, ..Status::default() }).0, next);
         }

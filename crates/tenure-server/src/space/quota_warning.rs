@@ -46,17 +46,20 @@ impl Forecast {
 
     /// Samples the size of the store until the loop has ended.
     pub(crate) async fn run(self: Arc<Self>, handle: Handle, metrics: Arc<Metrics>) {
-        let (started, mut log) = (Instant::now(), Log::default());
+        let started = Instant::now();
+        let mut log = Log::default();
         while let Ok((_, status)) = handle.status().await {
             let now = started.elapsed();
             self.trend().add(now, &status);
-            let (percent, left) = (self.used_percent(&status), self.time_left(&status));
+            let percent = self.used_percent(&status);
+            let left = self.time_left(&status);
             let warning = self.warning(&status);
             metrics.quota_warning.set(i64::from(warning.is_some()));
             metrics.quota_left.set(left.map_or(f64::INFINITY, |left| left.as_secs_f64()));
             match warning {
                 Some(QuotaWarning { message, remedy, .. }) if log.warns(now, percent, left.is_some()) => {
-                    let (quota_bytes, logical_bytes) = (self.limit(&status), status.stats.bytes_in_use());
+                    let quota_bytes = self.limit(&status);
+                    let logical_bytes = status.stats.bytes_in_use();
                     tracing::warn!(quota_bytes, logical_bytes, "{message}. {remedy}");
                 }
                 None if log.ends_warning(now, percent) => {
@@ -73,7 +76,8 @@ impl Forecast {
         if used_percent < LEVELS_PERCENT[0] {
             return short_of_memory(status);
         }
-        let (left, history_bytes) = (self.time_left(status), status.stats.history_bytes());
+        let left = self.time_left(status);
+        let history_bytes = status.stats.history_bytes();
         let outlook = match left {
             _ if status.is_out_of_space => "Writes that need space are refused".to_owned(),
             Some(left) => format!("At the recent rate, it will be full in {}", roughly(left)),
@@ -166,7 +170,8 @@ impl Forecast {
 fn short_of_memory(status: &Status) -> Option<QuotaWarning> {
     let fit =
         status.short_of_memory.as_ref().filter(|fit| fit.member == status.member || status.is_leader)?;
-    let (name, used_percent) = (&fit.name, percent(status.stats.bytes_in_use(), fit.bytes));
+    let name = &fit.name;
+    let used_percent = percent(status.stats.bytes_in_use(), fit.bytes);
     Some(QuotaWarning {
         used_percent,
         history_bytes: status.stats.history_bytes(),

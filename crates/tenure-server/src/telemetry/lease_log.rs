@@ -36,7 +36,8 @@ impl LeaseLog {
 
     pub(crate) fn ended(&mut self, leases: &[Arc<EndedLease>], now: Nanos) {
         for lease in self.own_lines(leases, now) {
-            let (id, keys) = (lease.terms.id, lease.key_count);
+            let id = lease.terms.id;
+            let keys = lease.key_count;
             let ttl = format_duration(Duration::from_nanos(lease.terms.ttl.0));
             let (what, reason) = match &lease.cause {
                 EndCause::NotRenewed => ("lease expired", ""),
@@ -87,7 +88,8 @@ impl LeaseLog {
 fn log_override(lease: &EndedLease) {
     let Some((set, item)) = lease.expired_override() else { return };
     let [set, item] = [set, item].map(String::from_utf8_lossy);
-    let (id, by) = (lease.terms.id, &lease.terms.details().holder);
+    let id = lease.terms.id;
+    let by = &lease.terms.details().holder;
     tracing::info!(set = &*set, item = &*item, by, lease = %id, "override of a configuration item expired");
 }
 

@@ -55,7 +55,8 @@ impl LogLimiter {
         let Lines { last, second } = &mut *lines;
         let (began, line_count) = second.get_or_insert((now, 0));
         if now.duration_since(*began) >= SECOND {
-            (*began, *line_count) = (now, 0);
+            *began = now;
+            *line_count = 0;
         }
         let subject = last.hasher().hash_one(subject);
         let is_recent = |line: &Line| now.duration_since(line.at) < self.interval;
@@ -92,7 +93,8 @@ mod tests {
 
     #[test]
     fn many_subjects_fill_neither_the_log_nor_memory() {
-        let (limiter, start) = (LogLimiter::per_minute(), Instant::now());
+        let limiter = LogLimiter::per_minute();
+        let start = Instant::now();
         for second in 0..300 {
             let line = |number| limiter.should_log_at(&format!("{second} {number}"), start + second * SECOND);
             assert_eq!((0..30).filter_map(line).count(), LINES_MAX);

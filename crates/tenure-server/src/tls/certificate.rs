@@ -33,7 +33,8 @@ pub(super) fn log_if_unfit(flag: &str, own: &CertifiedKey, role: Role) {
     if let Some(leaf) = own.cert.first()
         && let Err(refusal) = Certificate::parse(leaf).and_then(|leaf| leaf.check_own(role, UnixTime::now()))
     {
-        let (subject, why) = (refusal.subject(), refusal.cause_and_remedy());
+        let subject = refusal.subject();
+        let why = refusal.cause_and_remedy();
         tracing::error!(subject, "--{flag}: others will refuse the certificate of this server: it {why}");
     }
 }

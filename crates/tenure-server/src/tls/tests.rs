@@ -190,7 +190,8 @@ async fn excluded_members_are_refused_whichever_side_connects() {
         (TlsConfig { hostnames: vec!["member.test".to_owned()], ..open.clone() }, "plain"),
         (TlsConfig { common_names: vec!["Users".to_owned()], ..open.clone() }, "two-names"),
     ] {
-        let (strict, other) = (start(&config), start(&member_with(other)));
+        let strict = start(&config);
+        let other = start(&member_with(other));
         connect(&start(&open), &other, "localhost").await.expect("nobody is excluded");
         connect(&strict, &other, "localhost").await.expect_err("it accepts");
         connect(&other, &strict, "localhost").await.expect_err("it connects");
@@ -259,7 +260,8 @@ async fn members_verify_each_connection_that_they_open() {
 
 #[test]
 fn errors_start_with_the_flag_that_is_wrong() {
-    let (ca, good) = (Ca::new(), member_with("plain"));
+    let ca = Ca::new();
+    let good = member_with("plain");
     let junk = |label: &str| ca.write(label, format!("-----BEGIN {label}-----\nAAAA\n-----END {label}-----"));
     let with_key = |key| Some((fixture("plain"), key));
     let cipher_suites = vec!["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".to_owned()];

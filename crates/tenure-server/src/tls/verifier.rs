@@ -39,7 +39,8 @@ impl ClientCertVerifier for ClientCertificates {
     ) -> Result<ClientCertVerified, Error> {
         let valid_until = self.trust.verify(certificate, intermediates, None, now).map_err(|refusal| {
             if let Some(left_out) = self.log.should_log("certificate") {
-                let (subject, why) = (refusal.subject(), refusal.cause_and_remedy());
+                let subject = refusal.subject();
+                let why = refusal.cause_and_remedy();
                 tracing::warn!(subject, left_out, "refused a certificate: it {why}");
             }
             refusal.alert()

@@ -88,7 +88,8 @@ mod tests {
     /// A token of ten seconds that is renewed after five.
     fn example() -> Example {
         let mut example = Example::new();
-        let (user, password) = ("ann".into(), PasswordHash("ann".into()));
+        let user = "ann".into();
+        let password = PasswordHash("ann".into());
         let login = AuthChange::Login { user, password, token: TOKEN, ttl: Nanos(10 * SEC) };
         for (at, change) in [(SEC, login), (6 * SEC, AuthChange::RenewToken { token: TOKEN })] {
             let reply = Answer::Applied(Reply::Auth { revision: Revision(1) });

@@ -32,7 +32,8 @@ mod tests {
         example.history.users.extend([(0, "ann"), (1, "bob")]);
         example.grant(SEC, 7, 600 * SEC);
         let details = &mut example.history.leases.get_mut(&life(7)).expect("it was granted").details;
-        (details.user, details.reserved) = ("ann".to_owned(), true);
+        details.user = "ann".to_owned();
+        details.reserved = true;
         example.renew(2 * SEC, 7, Some(600 * SEC));
         assert!(example.report().iter().all(|violation| violation.promise != PROMISE));
         example.history.ops.last_mut().expect("the renewal").client = 1;

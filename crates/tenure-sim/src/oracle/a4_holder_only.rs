@@ -29,7 +29,8 @@ mod tests {
     #[test]
     fn a_renewal_by_a_stranger_is_found() {
         let answered = |remaining| {
-            let (id, mut example) = (LeaseId(7), Example::new());
+            let id = LeaseId(7);
+            let mut example = Example::new();
             let answer = Answer::Renewed(vec![Renewed { id, remaining, is_whole: false }]);
             example.op(Ask::RenewWithoutSecret(id), SEC, 2 * SEC, Some(Ok(answer)));
             example

@@ -32,7 +32,8 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
         if op.send > *recv && page.at.0 < *before {
             broken(report, PROMISE, format!("revision {} after {before} on one connection", page.at));
         }
-        (*recv, *before) = (op.recv.unwrap_or(*recv), page.at.0.max(*before));
+        *recv = op.recv.unwrap_or(*recv);
+        *before = page.at.0.max(*before);
     }
 }
 

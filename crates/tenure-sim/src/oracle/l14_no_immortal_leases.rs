@@ -30,7 +30,8 @@ mod tests {
     #[test]
     fn a_lease_that_every_change_of_leader_prolongs_is_found() {
         let mut example = Example::new();
-        (example.history.is_cluster, example.history.transfers_only) = (true, true);
+        example.history.is_cluster = true;
+        example.history.transfers_only = true;
         example.history.take_overs = (1..100).map(|n| SEC + n * 200 * MS).collect();
         example.grant(SEC, 7, 3 * SEC);
         example.ends(7 * SEC, 7, &[]);

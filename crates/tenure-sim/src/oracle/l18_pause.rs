@@ -43,7 +43,8 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
         let lost = covered(lost.map(|(from, to)| (from + COUNTED, *to)).collect(), send, end.at);
         let ran = end.at - send - lost;
         // No renewal extends a lifetime.
-        let (granted, lifetime) = (history.leases[life].granted, history.leases[life].details.lifetime);
+        let granted = history.leases[life].granted;
+        let lifetime = history.leases[life].details.lifetime;
         let is_over = !lifetime.is_zero() && granted + lifetime.0 <= end.at;
         let is_in_time = !is_over && op.send + WAY < send + shortest(left);
         if ran < shortest(left)

@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn a_lease_that_is_dropped_too_early_or_too_late_is_found() {
-        let (mut example, first) = (two_ends(), FIRST_POSITION + 1);
+        let mut example = two_ends();
+        let first = FIRST_POSITION + 1;
         example.keeps(8, EndCause::Revoked { reason: "".into() });
         example.history.last_dropped = Some(first);
         example.breaks(PROMISE);

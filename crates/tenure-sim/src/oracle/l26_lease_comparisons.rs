@@ -23,7 +23,8 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
             continue;
         };
         let Some((id, ms)) = txn.compare.first().and_then(|compare| compare.lease()) else { continue };
-        let (life, needed) = (LeaseLife { id, nth: op.nth }, ms.unsigned_abs() * MS);
+        let life = LeaseLife { id, nth: op.nth };
+        let needed = ms.unsigned_abs() * MS;
         let told: Vec<_> =
             evidence.told.get(&life).into_iter().flatten().filter(|told| told.send < recv).collect();
         let is_wrong = if reply.succeeded {
@@ -51,13 +52,14 @@ fn left_at_least(told: &[&Told], txn: &Op) -> u64 {
 
 /// By the last renewal that was applied. `None` if a new leader may have extended the lease.
 fn left_at_most(history: &History, life: LeaseLife, txn: &Op) -> Option<u64> {
-    let (lease, recv) = (history.leases.get(&life)?, txn.recv?);
+    let lease = history.leases.get(&life)?;
+    let recv = txn.recv?;
     let renewed = lease.renewals.iter().copied().rfind(|at| *at <= recv).unwrap_or(lease.granted);
     if history.take_overs.iter().any(|at| (renewed..=recv).contains(at)) {
         return None;
     }
-    let (ttl, passed) =
-        (lease.ttl_max.0, txn.send.saturating_sub(renewed + history.any_outage(renewed, recv)));
+    let ttl = lease.ttl_max.0;
+    let passed = txn.send.saturating_sub(renewed + history.any_outage(renewed, recv));
     Some((ttl + SLACK).saturating_sub(passed - passed / DRIFT_PARTS))
 }
 

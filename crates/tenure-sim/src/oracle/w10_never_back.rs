@@ -54,7 +54,8 @@ mod tests {
         for n in 1..4 {
             example.put(n * SEC, "a", &n.to_string(), 0);
         }
-        let (first, rest) = (example.events([2]), example.events([3, 4]));
+        let first = example.events([2]);
+        let rest = example.events([3, 4]);
         let note = Seen::Progress { revision: 4, whole_stream: true };
         example.watch(SEC, 2, vec![first.clone(), rest.clone(), note.clone()]);
         example.is_good();

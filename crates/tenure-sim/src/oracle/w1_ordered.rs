@@ -32,7 +32,8 @@ mod tests {
         let mut example = Example::new();
         example.put(SEC, "a", "1", 0);
         example.put(2 * SEC, "b", "2", 0);
-        let (first, second) = (example.events([2]), example.events([3]));
+        let first = example.events([2]);
+        let second = example.events([3]);
         example.watch(SEC, 1, vec![first.clone(), second.clone()]);
         example.is_good();
         example.watch(SEC, 1, vec![second, first]);

@@ -41,7 +41,8 @@ mod tests {
         let mut example = Example::new();
         example.put(SEC, "a", "1", 0);
         example.put(2 * SEC, "b", "2", 0);
-        let (first, second) = (example.events([2]), example.events([3]));
+        let first = example.events([2]);
+        let second = example.events([3]);
         let before = example.watch(SEC, 1, vec![first]);
         let resumed = example.watch(3 * SEC, 3, vec![second]);
         example.history.watches[before].over = Some(3 * SEC);

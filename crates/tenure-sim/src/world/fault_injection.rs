@@ -244,7 +244,8 @@ impl World {
     fn kill_all(&mut self, power_loss: bool, span: u64) {
         let (first, second) = self.sides();
         let later = self.rng.between(300 * MS, 4 * SEC);
-        let (waits, apart) = (self.rng.chance(400), self.rng.chance(300));
+        let waits = self.rng.chance(400);
+        let apart = self.rng.chance(300);
         self.kill(&first, power_loss, span);
         self.kill(&second, power_loss, if waits { span + later } else { span });
         if apart {
@@ -262,7 +263,8 @@ impl World {
             all.push((self.rng.chance(300), self.member(*id).since, *id));
         }
         all.sort_unstable();
-        let (mut first, mut second) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut second = Vec::new();
         for (_, _, id) in all {
             if 2 * (first.len() + 1) < voters.len() { first.push(id) } else { second.push(id) }
         }

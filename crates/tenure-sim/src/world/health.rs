@@ -139,7 +139,8 @@ impl World {
         self.members.values().filter(leads).any(|leader| {
             let Some(process) = &leader.process else { return false };
             let voters = process.replica.state().voters();
-            let (mut all, mut able) = (0, 0);
+            let mut all = 0;
+            let mut able = 0;
             for voter in voters {
                 let id = voter.id.0;
                 all += 1;

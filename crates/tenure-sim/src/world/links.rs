@@ -63,7 +63,8 @@ impl Links {
 
     pub(super) fn be_swift(&mut self, h: u64) {
         if self.slowness > 1 {
-            (self.slowness, self.late_until) = (1, h + DELAY_MAX);
+            self.slowness = 1;
+            self.late_until = h + DELAY_MAX;
         }
     }
 
@@ -121,7 +122,8 @@ impl World {
         let known = self.member(id).joins.clone();
         for (_, link) in self.links.all.range_mut((id, 0)..=(id, u64::MAX)) {
             link.epoch += 1;
-            (link.state, link.believed) = (LinkState::Closed, false);
+            link.state = LinkState::Closed;
+            link.believed = false;
             link.queue.clear();
         }
         self.link_to(id, known);
@@ -141,7 +143,8 @@ impl World {
                 continue;
             }
             link.epoch += 1;
-            (link.state, link.believed) = (LinkState::Closed, false);
+            link.state = LinkState::Closed;
+            link.believed = false;
             link.queue.clear();
             // A removed member's connection is closed too. The member learns of its removal when it connects again.
             let noticed = self.h + self.links.delay(&mut self.rng);
@@ -195,8 +198,8 @@ impl World {
         let undialed = self.links.is_undialed(h, to);
         // If the receiver has a connection to the sender, the sender asks it there to call back.
         let reached = !undialed || self.links.link((to, from)).state == LinkState::Up;
-        let (connected, refused) =
-            (!blocked && there && awake && reached, !blocked && !there && !off && !undialed);
+        let connected = !blocked && there && awake && reached;
+        let refused = !blocked && !there && !off && !undialed;
         if knows_removed && connected {
             return self.halted(from, Halt::Removed);
         }
@@ -206,7 +209,9 @@ impl World {
         let link = self.links.link(id);
         if connected {
             link.epoch += 1;
-            (link.state, link.believed, link.pause) = (LinkState::Up, true, PAUSE_MIN);
+            link.state = LinkState::Up;
+            link.believed = true;
+            link.pause = PAUSE_MIN;
             link.queue.clear();
             let (entry_format, holds_formats) = self.announcement(to);
             self.tell_network(
@@ -323,7 +328,8 @@ impl World {
             if from == id {
                 let link = self.links.link((from, to));
                 link.epoch += 1;
-                (link.state, link.believed) = (LinkState::Closed, false);
+                link.state = LinkState::Closed;
+                link.believed = false;
                 link.queue.clear();
             } else if to == id {
                 let noticed =

@@ -91,7 +91,8 @@ impl World {
         let from = &mut self.clients[client];
         let at = (self.h + span).max(from.sent_until + 1);
         from.sent_until = at;
-        let (connection, member) = (from.connection, from.member);
+        let connection = from.connection;
+        let member = from.member;
         self.push(at, Event::Arrive(Box::new(Arriving { client, member, connection, input })));
     }
 
@@ -133,7 +134,8 @@ impl World {
         self.trace.event(self.h, "answer", ticket.0);
         self.trace.number(header.revision.0 as u64);
         self.trace.number(u64::from(answer.is_ok()));
-        let (client, connection) = (self.history.ops[op].client, self.history.ops[op].connection);
+        let client = self.history.ops[op].client;
+        let connection = self.history.ops[op].connection;
         self.send_back(client, connection, Told::Answer(op, header, answer));
     }
 

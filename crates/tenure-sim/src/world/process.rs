@@ -13,7 +13,8 @@ impl World {
         if member.process.is_some() || member.gone {
             return;
         }
-        let (disk, bugs) = (member.disk.clone(), member.shape.bugs());
+        let disk = member.disk.clone();
+        let bugs = member.shape.bugs();
         let recovered = match disk.recover_within(member.draw_budget(), bugs) {
             Ok(recovered) => recovered,
             Err(error) => {
@@ -40,7 +41,8 @@ impl World {
                     || other.hard_state != recovered.hard_state
                     || other.state.digest() != recovered.state.digest())
             {
-                let (right, wrong) = (recovered.hard_state, other.hard_state);
+                let right = recovered.hard_state;
+                let wrong = other.hard_state;
                 let counts = (recovered.entries.len(), other.entries.len());
                 accepted = Some(format!("{what}: {right:?} became {wrong:?}, entries {counts:?}"));
             }
@@ -262,7 +264,8 @@ impl World {
                     self.journal.applied(h, id, checkpoint.meta.applied, stamped_at, &mut self.history);
                     self.digest_now_and_then(id, checkpoint.meta.applied);
                     let member = self.member(id);
-                    let (interval, rows) = (member.shape.checkpoint_interval, member.shape.checkpoint_rows);
+                    let interval = member.shape.checkpoint_interval;
+                    let rows = member.shape.checkpoint_rows;
                     let Some(process) = &mut member.process else { continue };
                     process.checkpoint.merged.add(checkpoint);
                     let many =

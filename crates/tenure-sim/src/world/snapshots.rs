@@ -35,7 +35,8 @@ impl World {
         let there = store::applied(&member.disk.rows);
         let due: Vec<u64> =
             process.checkpoint.wanted.extract_if(.., |(_, at)| *at <= there).map(|(to, _)| to).collect();
-        let (rows, life) = (member.disk.rows.clone(), member.life);
+        let rows = member.disk.rows.clone();
+        let life = member.life;
         for to in due {
             let Some(receiver) = self.members.get(&to) else { continue };
             let lives = (life, receiver.life);

@@ -11,7 +11,8 @@ impl World {
     pub(super) fn log_next(&mut self, id: u64) {
         let h = self.h;
         let member = self.member(id);
-        let (sync_ns, stalled) = (member.sync_ns(), member.stalled_until);
+        let sync_ns = member.sync_ns();
+        let stalled = member.stalled_until;
         let Some(process) = &mut member.process else { return };
         if process.log.busy {
             return;

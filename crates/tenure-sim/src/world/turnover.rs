@@ -15,7 +15,8 @@ impl World {
         let origin = tenure_replica::wal::Origin { cluster: crate::CLUSTER, member: id };
         let disk = Disk::new(origin, shape.segment_bytes, shape.spare_count);
         let mut member = Member::new(MemberId(id), shape, Clock::new(0, 0), disk, self.rng.fork());
-        (member.joins, member.since) = (joins, self.h);
+        member.joins = joins;
+        member.since = self.h;
         self.members.insert(id, member);
         // Isolated members are disconnected from the new one too.
         for (alone, _, until) in self.history.isolated.clone() {
@@ -60,7 +61,8 @@ impl World {
         self.end_process(id, true);
         let starts_anew = self.rng.chance(600);
         let member = self.member(id);
-        let (origin, shape) = (member.disk.origin, &member.shape);
+        let origin = member.disk.origin;
+        let shape = &member.shape;
         member.disk = Disk::new(origin, shape.segment_bytes, shape.spare_count);
         member.disk.rows = member.first.clone();
         member.digests.clear();

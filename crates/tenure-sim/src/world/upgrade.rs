@@ -45,7 +45,9 @@ impl World {
 
     /// The next step of the operator.
     pub(super) fn go_on_upgrading(&mut self) {
-        let (h, leader, living) = (self.h, self.leader(), self.living());
+        let h = self.h;
+        let leader = self.leader();
+        let living = self.living();
         let Some(upgrade) = &mut self.upgrade else { return };
         let old: Vec<u64> = upgrade.old.iter().copied().collect();
         // An operator sees the versions in `tenure status` first. By then, broken connections are noticed.

@@ -162,7 +162,8 @@ impl Cx<'_> {
         let number = self.world.next_value;
         self.world.next_value += 1;
         let mut value = format!("v{number}").into_bytes();
-        let (evicts, rng) = (self.world.evicts(), &mut self.world.rng);
+        let evicts = self.world.evicts();
+        let rng = &mut self.world.rng;
         if evicts {
             value.resize(300, b'.');
         }

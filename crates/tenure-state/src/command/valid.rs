@@ -127,7 +127,8 @@ impl NewLease {
     }
 
     fn suits_cache(&self) -> bool {
-        let (terms, details) = (&self.terms, self.terms.details());
+        let terms = &self.terms;
+        let details = self.terms.details();
         terms.ttl <= cache_prefix::TTL_MAX
             && details.is_holder_only()
             && terms.parent.is_none()

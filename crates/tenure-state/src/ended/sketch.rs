@@ -26,7 +26,8 @@ const DEPTH_MAX: usize = 4;
 
 impl Sketch {
     pub(super) fn of(lease: &EndedLease) -> Sketch {
-        let (mut sketch, details) = (Sketch::default(), lease.terms.details());
+        let mut sketch = Sketch::default();
+        let details = lease.terms.details();
         sketch.add(if lease.cause.is_revoke() { Fact::Revoked } else { Fact::Expired });
         if !details.holder.is_empty() {
             sketch.add(Fact::Holder(&details.holder));

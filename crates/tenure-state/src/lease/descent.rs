@@ -30,7 +30,8 @@ impl Descent {
 
     pub(crate) fn next(&mut self, table: &LeaseTable) -> Option<LeaseId> {
         if self.position == self.level.len() {
-            (self.level, self.position) = (core::mem::take(&mut self.below), 0);
+            self.level = core::mem::take(&mut self.below);
+            self.position = 0;
             self.level.sort_unstable();
         }
         let id = *self.level.get(self.position)?;

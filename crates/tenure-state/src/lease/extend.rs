@@ -160,9 +160,12 @@ impl LeaseTable {
         }
         let mut row = lease.row();
         self.fingerprint.remove(fingerprint::of_lease(&row));
-        (row.deadline, row.base, row.terms.ttl) = (deadline, base, ttl);
+        row.deadline = deadline;
+        row.base = base;
+        row.terms.ttl = ttl;
         self.fingerprint.add(fingerprint::of_lease(&row));
-        (lease.base, lease.terms.ttl) = (base, ttl);
+        lease.base = base;
+        lease.terms.ttl = ttl;
         if lease.bucket == READY {
             self.unqueue(slot);
             self.slab.get_mut(slot).deadline = deadline;

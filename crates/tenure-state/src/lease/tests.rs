@@ -28,7 +28,8 @@ fn what_many_leases_needed_is_given_back_when_few_are_left() {
     let (mut table, ids) = table(40_000);
     // Moves some of them to `ready`. The others stay in the wheel.
     table.next_due(Nanos::from_millis(20_000));
-    let (slab, index) = (table.slab.capacity(), table.index.capacity());
+    let slab = table.slab.capacity();
+    let index = table.index.capacity();
     assert!(slab >= 40_000 && index >= 40_000);
     let rows: BTreeMap<LeaseId, LeaseRow> = table.rows().into_iter().map(|row| (row.terms.id, row)).collect();
     for (n, &id) in ids.iter().enumerate() {

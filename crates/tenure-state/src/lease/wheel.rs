@@ -169,7 +169,8 @@ impl Wheel {
     /// Calls `visit` for each entry with its place and the tick at which its bucket starts. For checks.
     pub fn for_each(&self, mut visit: impl FnMut(u32, WheelPosition, u64)) {
         for (bucket, entries) in self.buckets.iter().enumerate() {
-            let (level, at) = (bucket as u32 / RING as u32, bucket as u64 % RING);
+            let level = bucket as u32 / RING as u32;
+            let at = bucket as u64 % RING;
             let occupied = self.occupied[level as usize] & (1 << at) != 0;
             assert_eq!(occupied, !entries.is_empty(), "the map of bucket {bucket} is wrong");
             for (index, &slot) in entries.iter().enumerate() {

@@ -95,7 +95,8 @@ impl Mvcc {
             // the batch size.
             return looks_left;
         };
-        let (mut count, mut looks) = (0, 0);
+        let mut count = 0;
+        let mut looks = 0;
         for version in &versions[..superfluous_count(versions, self.compacted)] {
             if count > place && looks >= looks_left {
                 break;

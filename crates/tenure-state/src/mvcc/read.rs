@@ -63,7 +63,8 @@ impl Reading {
 
     /// Stops when it has all records that it needs. The other keys are only counted.
     fn collect(&mut self, mvcc: &Mvcc, effort: &mut Effort, fetch: &mut Fetch) {
-        let (from, needed) = (self.next.take(), range::needed(&self.range));
+        let from = self.next.take();
+        let needed = range::needed(&self.range);
         for (key, record) in mvcc.keys_in(&self.range.range, from.as_ref(), self.at) {
             if self.records.len() == needed || effort.is_spent() {
                 self.next = Some(key.clone());
@@ -98,7 +99,8 @@ impl Reading {
                 *record = Arc::clone(mvcc.get(&record.key, self.at).expect("it was just read"));
             }
         }
-        let (count, shown) = (self.count as i64, range::shown(&self.range));
+        let count = self.count as i64;
+        let shown = range::shown(&self.range);
         RangeReply { revision: self.current, records, count, more, shown }
     }
 }

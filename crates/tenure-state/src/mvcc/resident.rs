@@ -58,8 +58,8 @@ impl Resident {
         let len = record.value.len();
         let is_claim = || !record.lease.is_none() && is_claim(&record.key, record.lease);
         if len > SMALL_BYTES_MAX && self.budget.is_some() && !is_claim() {
-            let (fingerprint, value) =
-                (fingerprint::of_record(&record), Arc::new(record.value.inline().clone()));
+            let fingerprint = fingerprint::of_record(&record);
+            let value = Arc::new(record.value.inline().clone());
             record.value = Value::Evictable { len, fingerprint, resident: Arc::downgrade(&value) };
             self.current.insert(record.at, value);
             self.evictable_bytes += len as u64;

@@ -106,7 +106,8 @@ impl Tree {
     pub fn change<T>(&mut self, name: &[u8], change: impl FnOnce(&mut Versions) -> T) -> T {
         let (result, _) = self.root.change(name, change);
         if self.root.len() > NODE_MAX {
-            let (living, changed) = (self.root.living, self.root.changed);
+            let living = self.root.living;
+            let changed = self.root.changed;
             let upper = self.root.split();
             let node = Node::Branches(Vec::from([mem::take(&mut self.root), upper]));
             self.root = Branch { start: Box::default(), living, changed, node };
@@ -274,7 +275,8 @@ fn change_key<T>(
         }
         return (result, None);
     };
-    let (until, revision) = (until(last), last.at.main);
+    let until = until(last);
+    let revision = last.at.main;
     let difference = i64::from(until == FOREVER) - i64::from(lived);
     match found {
         Ok(place) => (keys[place].versions, keys[place].until) = (versions, until),
@@ -298,7 +300,8 @@ fn branch_of(branches: &[Branch], name: &[u8]) -> usize {
 
 /// A binary search. That of the standard library is branchless, so the processor waits for each cache miss instead of loading ahead.
 fn search<T>(elements: &[T], name_of: impl Fn(&T) -> &[u8], name: &[u8]) -> Result<usize, usize> {
-    let (mut low, mut high) = (0, elements.len());
+    let mut low = 0;
+    let mut high = elements.len();
     while low < high {
         let middle = (low + high) / 2;
         match name_of(&elements[middle]).cmp(name) {
@@ -423,7 +426,8 @@ mod tests {
             reads in prop::collection::vec((0..400_u16, 0..400_u16, 0..40_i64), 20),
         ) {
             let (mut tree, mut map) = (Tree::default(), BTreeMap::<Bytes, Versions>::new());
-            let (mut now, mut compacted) = (0, 0);
+            let mut now = 0;
+            let mut compacted = 0;
             for (kind, first, count) in steps {
                 now += 1;
                 compacted = if kind == 2 { now } else { compacted };
@@ -431,7 +435,9 @@ mod tests {
                     let versions = map.entry(key.clone()).or_default();
                     let lives = versions.last().is_some_and(|last| !last.is_tombstone());
                     let at = RevisionAt { main: Revision(now), sub: 0 };
-                    let (value, create, lease) = (Bytes::new(), at.main, LeaseId::NONE);
+                    let value = Bytes::new();
+                    let create = at.main;
+                    let lease = LeaseId::NONE;
                     let record = Record { key: key.clone(), value: value.into(), create, at, version: (!lives).into(), lease };
                     match (kind, lives) {
                         (0, false) | (1, true) => versions.push(Arc::new(record)),
@@ -445,7 +451,8 @@ mod tests {
                 prop_assert!(tree.iter().map(|key| (&key.name, &key.versions)).eq(&map));
             }
             for (start, end, age) in reads {
-                let (range, at) = (KeyRange::new(name(start), name(end)), Revision(compacted.max(now - age)));
+                let range = KeyRange::new(name(start), name(end));
+                let at = Revision(compacted.max(now - age));
                 let lives = |versions| living_at(versions, at).is_some();
                 let expected = map.iter().filter(|(key, versions)| range.contains(key) && lives(versions));
                 let found = tree.walk(&range, None, at).keys().filter(|key| lives(&key.versions));

@@ -88,8 +88,8 @@ impl Comparing {
                 return Some(holds);
             }
         };
-        let (queue, from) =
-            (queue_of(&resource_of(&claim.key, id).expect("it is a claim")), self.next.take());
+        let queue = queue_of(&resource_of(&claim.key, id).expect("it is a claim"));
+        let from = self.next.take();
         for (key, record) in state.mvcc.keys_in(&queue, from.as_ref(), state.revision()) {
             if effort.is_spent() {
                 self.next = Some(key.clone());

@@ -50,7 +50,8 @@ impl Executing {
             let Some(steps) = planning.advance(state, &mut draft.effort, &mut draft.fetch)? else {
                 return Ok(None);
             };
-            (self.planning, self.steps) = (None, steps.into_iter());
+            self.planning = None;
+            self.steps = steps.into_iter();
         }
         while !draft.effort.is_spent() && !draft.fetch.is_waiting() {
             let response = match self.begun.take() {
@@ -77,7 +78,8 @@ impl Executing {
                 None
             }
             Step::Range(_) if self.read_count >= READ_RECORDS_MAX => {
-                let (records, shown) = (Vec::new(), Shown::All);
+                let records = Vec::new();
+                let shown = Shown::All;
                 Some(OpReply::Range(RangeReply { revision, records, count: 0, more: true, shown }))
             }
             Step::Range(range) => {
@@ -115,7 +117,8 @@ impl State {
     /// Evaluates a read-only transaction at once. Members serve them in pages, and tests compare their result with this one.
     pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, Refusal> {
         assert!(txn.is_read_only(), "a transaction that writes goes through the log");
-        let (revision, succeeded) = (self.revision(), self.holds(&txn.compare, &mut Fetch::default()));
+        let revision = self.revision();
+        let succeeded = self.holds(&txn.compare, &mut Fetch::default());
         let read = |range: &Range| {
             check_revision(range.revision, revision, self.compacted())?;
             self.range(range).map(OpReply::Range)

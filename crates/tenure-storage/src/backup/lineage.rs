@@ -55,7 +55,8 @@ impl Position {
 
     /// Whether one cluster can have advanced from this position to the given one.
     fn leads_to(&self, later: &Position) -> bool {
-        let (from, to) = (&self.head.meta, &later.head.meta);
+        let from = &self.head.meta;
+        let to = &later.head.meta;
         let is_same_history = match self.label.history_id {
             Some(id) => later.label.history_id == Some(id),
             None => !may_have_jumped(from, to),
@@ -97,7 +98,8 @@ impl Continuation {
 
     /// Compares two files.
     pub fn holds_between(earlier: &Path, later: &Path) -> Result<bool, BackupError> {
-        let (mut continuation, mut later) = (Continuation::of(earlier)?, Source::open(later)?);
+        let mut continuation = Continuation::of(earlier)?;
+        let mut later = Source::open(later)?;
         while continuation.verdict.is_none()
             && let Some(piece) = later.next_piece(&mut Meter::new(&mut |_| ControlFlow::Continue(())))?
         {

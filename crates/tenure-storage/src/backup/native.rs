@@ -33,7 +33,8 @@ pub(super) fn read(
     meter: &mut Meter<'_>,
     mut keep: impl FnMut(&[u8], &[u8]) -> Result<(), BackupError>,
 ) -> Result<Contents, BackupError> {
-    let (path, begin) = (&source.name().to_owned(), &source.begin);
+    let path = &source.name().to_owned();
+    let begin = &source.begin;
     if begin.starts_with(br#"{"kind":"#) {
         return Err(BackupError::Export(path.to_owned()));
     }
@@ -170,7 +171,8 @@ impl Rows {
         };
         let row = read_row(place, key, value)?;
         if let Row::Head(head) = &row {
-            (self.counter, self.head_at) = (self.records.counter(&head.meta), offset);
+            self.counter = self.records.counter(&head.meta);
+            self.head_at = offset;
         }
         let is_kept = match &row {
             Row::Record(_) => true,

@@ -90,7 +90,8 @@ impl Source {
             return Ok(Input { path: self.name, bytes, file: self.file });
         }
         let cannot_write = || BackupError::io(dir, "cannot write a temporary copy of etcd's snapshot");
-        let (mut file, mut bytes) = (tempfile::tempfile_in(dir).map_err(cannot_write())?, 0);
+        let mut file = tempfile::tempfile_in(dir).map_err(cannot_write())?;
+        let mut bytes = 0;
         meter.begin("copied", None);
         while let Some(piece) = self.next_piece(meter)? {
             file.write_all(piece).map_err(cannot_write())?;

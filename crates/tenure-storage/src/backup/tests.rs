@@ -147,7 +147,8 @@ fn open(root: &Path) -> Recovered {
 #[test]
 fn a_deletion_at_the_compact_revision_is_restored() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
-    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    let path = dir.path().join("backup");
+    let root = dir.path().join("restored");
     let deletion = Record {
         key: "a".into(),
         value: "".into(),
@@ -273,7 +274,8 @@ fn only_a_restore_without_a_bump_leaves_a_jump_to_the_first_leader() {
     let path = dir.path().join("backup");
     std::fs::write(&path, backup()).expect("a file");
     let restore = |name, id, advance| {
-        let (root, options) = (dir.path().join(name), Options { advance, mark_compacted: true });
+        let root = dir.path().join(name);
+        let options = Options { advance, mark_compacted: true };
         let restored = restore(&path, &root, new_member(0xc2, id), options).expect("it is good");
         let state = open(&root).state;
         assert_eq!((state.revision(), state.must_jump()), (Revision(5), advance == Advance::ToClock));
@@ -301,8 +303,8 @@ fn history_ids_decide_what_a_backup_continues_and_in_doubt_it_continues_nothing(
         let meta = Meta { applied: 77, revision, compacted: Revision(compacted), ..State::new().meta() };
         let records = revisions.iter().map(|at| put(&at.to_string(), *at, LeaseId::NONE));
         let changes: Vec<_> = records.chain([Change::Member(named("old", 0xa1))]).collect();
-        let (path, label) =
-            (dir.path().join(name), Label { history_id: id.map(HistoryId), ..Label::default() });
+        let path = dir.path().join(name);
+        let label = Label { history_id: id.map(HistoryId), ..Label::default() };
         std::fs::write(&path, labelled(label, meta, &changes)).expect("a file");
         path
     };
@@ -318,8 +320,8 @@ fn history_ids_decide_what_a_backup_continues_and_in_doubt_it_continues_nothing(
         (None, None, 9, &[9], true),
         (None, None, 1_000_000, &[1_000_000], false),
     ] {
-        let (earlier, later) =
-            (write("earlier", from, -1, &[2, 3]), write("later", to, compacted, revisions));
+        let earlier = write("earlier", from, -1, &[2, 3]);
+        let later = write("later", to, compacted, revisions);
         let holds = Continuation::holds_between(&earlier, &later).expect("they are readable");
         assert_eq!(holds, expected, "from {from:?} to {to:?} with {revisions:?}");
     }
@@ -328,7 +330,8 @@ fn history_ids_decide_what_a_backup_continues_and_in_doubt_it_continues_nothing(
 #[test]
 fn a_label_is_reported_but_not_restored() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
-    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    let path = dir.path().join("backup");
+    let root = dir.path().join("restored");
     let label = Label { history_id: Some(HistoryId(7)), is_possibly_stale: true };
     let meta = Meta { applied: 77, format: STRICT_FORMAT, ..State::new().meta() };
     let backup = labelled(label, meta, &[Change::Member(named("old", 0xa1))]);
@@ -346,7 +349,8 @@ fn a_label_is_reported_but_not_restored() {
 #[test]
 fn a_restore_keeps_the_receipts() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
-    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    let path = dir.path().join("backup");
+    let root = dir.path().join("restored");
     let receipt = Receipt { number: 0, digest: WriteDigest([7; 16]) };
     let [first, second] = [0xa1, 0xa2].map(|id| Change::Member(named("old", id)));
     let meta = Meta { applied: 77, format: RECEIPTS_FORMAT, ..State::new().meta() };
@@ -379,7 +383,8 @@ fn backup_with_caches() -> Vec<u8> {
 #[test]
 fn a_restore_ends_the_leases_of_caches_and_lets_writes_wait_for_them() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
-    let (path, root) = (dir.path().join("backup"), dir.path().join("restored"));
+    let path = dir.path().join("backup");
+    let root = dir.path().join("restored");
     std::fs::write(&path, backup_with_caches()).expect("a file");
     let restored = restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
     let state = open(&root).state;
@@ -393,7 +398,8 @@ fn a_restore_ends_the_leases_of_caches_and_lets_writes_wait_for_them() {
 #[test]
 fn a_snapshot_for_etcd_has_no_caches_and_names_what_is_lost() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
-    let (from, to) = (dir.path().join("backup"), dir.path().join("etcd"));
+    let from = dir.path().join("backup");
+    let to = dir.path().join("etcd");
     std::fs::write(&from, backup_with_caches()).expect("a file");
     let file = File::options().read(true).write(true).create_new(true).open(&to).expect("a file");
     let converted =
@@ -408,7 +414,8 @@ fn a_snapshot_for_etcd_has_no_caches_and_names_what_is_lost() {
 fn record(key: &'static str, revision: i64, create: i64, version: i64, lease: i64) -> Change {
     let at = RevisionAt { main: Revision(revision), sub: 0 };
     let value = if version == 0 { "" } else { "value" }.into();
-    let (create, lease) = (Revision(create), LeaseId(lease));
+    let create = Revision(create);
+    let lease = LeaseId(lease);
     Change::Record(Arc::new(Record { key: key.into(), value, create, at, version, lease }))
 }
 
@@ -432,19 +439,21 @@ fn counting_records_accepts_and_reports_the_same_as_loading_them() {
         let of_a = numbers.map(|(create, version, lease)| record("a", at, create, version, lease));
         [&of_a[..], &[record("b", at, at, 1, 7), record("", at, at, 1, 0)]].concat()
     };
-    let (firsts, seconds, thirds) = (choices(2), choices(3), [choices(4), choices(5), choices(3)].concat());
+    let firsts = choices(2);
+    let seconds = choices(3);
+    let thirds = [choices(4), choices(5), choices(3)].concat();
     let mut accepted_count = 0;
     for (first, second) in firsts.iter().flat_map(|first| seconds.iter().map(move |second| (first, second))) {
         for (third, scrubbed) in thirds.iter().flat_map(|third| [0, 3, 5].map(|scrubbed| (third, scrubbed))) {
             let records = [first, second, third].map(Change::clone);
             let scrub = |meta: &mut Meta| {
-                (meta.compacted, meta.scrubbed) =
-                    (Revision(4), RevisionAt { main: Revision(scrubbed), sub: 0 });
+                meta.compacted = Revision(4);
+                meta.scrubbed = RevisionAt { main: Revision(scrubbed), sub: 0 };
             };
             std::fs::write(&path, backup_with(&records, scrub)).expect("a file");
             let [loaded, counted] = [Records::Load, Records::Count].map(|mode| {
-                let (source, on_progress) =
-                    (Source::open(&path).unwrap(), &mut |_| ControlFlow::Continue(()));
+                let source = Source::open(&path).unwrap();
+                let on_progress = &mut |_| ControlFlow::Continue(());
                 let read = native::read(source, mode, &mut Meter::new(on_progress), |_, _| Ok(()));
                 read.map(summarize).map_err(|error| error.is_damage())
             });
@@ -460,7 +469,8 @@ fn a_backup_continues_another_one_only_with_its_records_and_higher_counters() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
     let path = dir.path().join("backup");
     let [a2, a3, b4] = [record("a", 2, 2, 1, 0), record("a", 3, 2, 2, 0), record("b", 4, 4, 1, 0)];
-    let (c4, c5) = (record("c", 4, 4, 1, 0), record("c", 5, 5, 1, 0));
+    let c4 = record("c", 4, 4, 1, 0);
+    let c5 = record("c", 5, 5, 1, 0);
     std::fs::write(&path, backup_with(&[a2.clone(), a3.clone(), b4.clone()], |_| {})).expect("a file");
     let later: Edit = |meta| (meta.applied, meta.revision) = (99, Revision(5));
     let compacted: Edit = |meta| (meta.revision, meta.compacted) = (Revision(5), Revision(5));

@@ -26,7 +26,8 @@ pub struct DirIdentity {
 impl DirIdentity {
     pub(super) fn encode(&self) -> String {
         let DirIdentity { origin, boot, segment } = self;
-        let (cluster, member) = (origin.cluster, origin.member);
+        let cluster = origin.cluster;
+        let member = origin.member;
         let text = format!(
             "{TITLE}\nformat {FORMAT}\ncluster {cluster:016x}\nmember {member:016x}\nboot {boot}\nsegment {segment}\n"
         );

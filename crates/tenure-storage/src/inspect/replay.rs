@@ -64,7 +64,8 @@ pub fn describe(root: &Path, index: u64, cause: &str) -> Result<(BadEntry, Findi
             if let Body::Entry(entry) = &body
                 && entry.index == index
             {
-                let (term, kind) = (entry.term, entry::kind_name(&entry.data));
+                let term = entry.term;
+                let kind = entry::kind_name(&entry.data);
                 let what = format!("entry {index} (term {term}, kind {kind}) cannot be applied: {cause}");
                 found = Some((
                     BadEntry { index, term, kind },

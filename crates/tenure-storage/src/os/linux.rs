@@ -35,7 +35,8 @@ pub(crate) fn return_free_memory() {
 pub(crate) fn unload(path: &Path) {
     let Some((start, bytes)) = File::open(path).ok().and_then(|file| mapped(&file)) else { return };
     for at in (0..bytes).step_by(UNLOADED_BYTES) {
-        let (from, len) = ((start + at) as *mut _, UNLOADED_BYTES.min(bytes - at));
+        let from = (start + at) as *mut _;
+        let len = UNLOADED_BYTES.min(bytes - at);
         // SAFETY: these addresses are LMDB's map of its file. It is shared and read-only, so later reads get the same bytes
         // from the file again.
         if unsafe { rustix::mm::madvise(from, len, rustix::mm::Advice::LinuxDontNeed) }.is_err() {
@@ -60,7 +61,8 @@ fn mapped(file: &File) -> Option<(usize, usize)> {
         }
         let (start, end) = range.split_once('-')?;
         let address = |text| usize::from_str_radix(text, 16).ok();
-        let (start, end) = (address(start)?, address(end)?);
+        let start = address(start)?;
+        let end = address(end)?;
         Some((start, (end - start).min(usize::try_from(meta.len()).ok()?)))
     })
 }

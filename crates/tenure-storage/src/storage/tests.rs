@@ -196,7 +196,8 @@ fn an_append_over_many_segments_is_cut_and_recycled() {
             running.storage.cut(index - 5);
         }
     }
-    let (checkpoint, log) = (running.storage.sizes().checkpoint_bytes, running.storage.sizes().log_bytes);
+    let checkpoint = running.storage.sizes().checkpoint_bytes;
+    let log = running.storage.sizes().log_bytes;
     assert!(checkpoint > 0 && (1..400 * 140).contains(&log), "{log}");
     drop(running);
     let (recovered, running) = open_with(dir.path(), &options).expect("the directory is sound");
@@ -850,7 +851,8 @@ fn nobody_goes_on_alone_with_a_state_that_is_known_to_be_wrong() {
         LogEntry { term: 4, index, kind: proposal.kind(), data: proposal.encode() }
     };
     let forced = forcing(|_, _| Ok(()));
-    let (on, off) = (AlarmAction::Activate, AlarmAction::Deactivate);
+    let on = AlarmAction::Activate;
+    let off = AlarmAction::Deactivate;
     for (alarms, is_wrong) in [
         (&[(on, Alarm::Diverged, 0xa1)][..], true),
         // Alarms of other members are removed with them.
@@ -1116,7 +1118,8 @@ fn a_full_disk_is_survived_on_spares_and_ballast_and_told_of() {
     let file = File::create(&filler).expect("there is space");
     fill(&file, 1 << 30).expect_err("it is a small disk");
     drop(file);
-    let (mut told_full, mut last) = (false, 0);
+    let mut told_full = false;
+    let mut last = 0;
     while last < 2_000 && !(told_full && last > 1_000) {
         running.storage.append(Append { batch: last + 1, entries: vec![entry(last + 1)], hard_state: None });
         running.wait(|input| {

@@ -174,7 +174,8 @@ fn read_one_head(file: &File, len: u64, offset: u64) -> io::Result<Result<Head, 
     if last_page.saturating_mul(page_bytes as u64) > 2 * len + (1 << 30) {
         return Ok(Err(format!("page {last_page} cannot be the last one of a file of {len} bytes")));
     }
-    let (free, rows) = (tree(24), tree(72));
+    let free = tree(24);
+    let rows = tree(72);
     if (free.flags, rows.flags) != (INTEGER_KEYS, 0) {
         return Ok(Err(format!("unexpected types of trees: {:#x} and {:#x}", free.flags, rows.flags)));
     }
@@ -404,7 +405,8 @@ struct Node {
 impl Page {
     fn check(bytes: Vec<u8>, number: u64, depth_left: u32) -> Result<Page, String> {
         let kind = u16_at(&bytes, 10) & KINDS;
-        let (lower, upper) = (usize::from(u16_at(&bytes, 12)), usize::from(u16_at(&bytes, 14)));
+        let lower = usize::from(u16_at(&bytes, 12));
+        let upper = usize::from(u16_at(&bytes, 14));
         let what = if u64_at(&bytes, 0) != number {
             format!("this page has the number {}, not {number}", u64_at(&bytes, 0))
         } else if kind != BRANCH && kind != LEAF {
@@ -439,8 +441,10 @@ impl Page {
     fn node(&self, at: usize) -> Option<Node> {
         const NODE_HEADER: usize = 8;
         let header = self.bytes.get(at..at + NODE_HEADER).filter(|_| at >= self.lower)?;
-        let (low, high) = (u16_at(header, 0), u16_at(header, 2));
-        let (flags, key_len) = (u16_at(header, 4), usize::from(u16_at(header, 6)));
+        let low = u16_at(header, 0);
+        let high = u16_at(header, 2);
+        let flags = u16_at(header, 4);
+        let key_len = usize::from(u16_at(header, 6));
         let number = u64::from(low) | u64::from(high) << 16;
         let key_at = at + NODE_HEADER;
         let value_at = key_at + key_len;

@@ -20,7 +20,8 @@ impl Readers {
         // The queue needs no limit: each call has at most one job here, and a waiting job holds no values.
         let (sender, jobs) = crossbeam_channel::unbounded::<Job>();
         for _ in 0..thread_count {
-            let (values, jobs) = (Arc::clone(values), jobs.clone());
+            let values = Arc::clone(values);
+            let jobs = jobs.clone();
             std::thread::Builder::new()
                 .name(name.to_owned())
                 .stack_size(STACK_BYTES)

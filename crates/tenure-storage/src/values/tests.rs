@@ -24,7 +24,8 @@ impl Member {
     fn new() -> Member {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path(), 1 << 30, false).unwrap();
-        let (mut state, values) = (State::new(), Arc::new(Values::open(store.dir()).unwrap()));
+        let mut state = State::new();
+        let values = Arc::new(Values::open(store.dir()).unwrap());
         state.set_memory_budget(0);
         Member { state, merged: MergedCheckpoint::default(), store, values, _dir: dir }
     }
@@ -40,7 +41,8 @@ impl Member {
     }
 
     fn put(&mut self, key: &str, len: usize) -> Arc<Record> {
-        let (value, lease) = (Some(value(len).into()), PutLease::Set(LeaseId::NONE));
+        let value = Some(value(len).into());
+        let lease = PutLease::Set(LeaseId::NONE);
         self.apply(Write::put(Put { key: key.to_owned().into(), value, lease, prev: false }));
         Arc::clone(self.state.key(key.as_bytes()).unwrap())
     }
@@ -90,7 +92,8 @@ fn values_of_all_sizes_are_read_while_commits_reuse_pages() {
 #[test]
 fn a_reader_keeps_its_values_through_a_compaction_and_a_defragmentation() {
     let mut member = Member::new();
-    let (large, stored) = (member.put("a", 100_000), member.put("a", 5000));
+    let large = member.put("a", 100_000);
+    let stored = member.put("a", 5000);
     member.commit();
     let never_stored = member.put("a", 6000);
     let records = [stored, never_stored, member.put("a", 7000)];

@@ -37,7 +37,8 @@ impl Recipe for Writes {
 
     async fn check_progress(&self, world: &World, healthy: &[Host]) {
         self.written.expect(world, healthy, "each writer succeeds").await;
-        let (outcomes, admin) = (self.outcomes.borrow().clone(), world.cluster.admin());
+        let outcomes = self.outcomes.borrow().clone();
+        let admin = world.cluster.admin();
         let stored = eventually("the keys are read", async || admin.get(Get::prefix(PREFIX)).await).await.kvs;
         for kv in &stored {
             assert_eq!(kv.version, 1, "{:?} was written more than once", kv.key);

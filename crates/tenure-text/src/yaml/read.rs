@@ -43,7 +43,8 @@ pub fn read(text: &str) -> Vec<Result<Node, String>> {
 }
 
 fn explain(text: &str, error: &ScanError) -> String {
-    let (line, why) = (error.marker().line(), error.info());
+    let line = error.marker().line();
+    let why = error.info();
     // The parser may report the start of the value before the tab.
     let mut from_there = (1..).zip(text.lines()).skip(line.saturating_sub(1));
     match from_there.find(|(_, line)| line.trim_start_matches(' ').starts_with('\t')) {
@@ -111,7 +112,8 @@ impl<'a> Reader<'a> {
         let Some((event, span)) = self.parser.next().transpose()? else { return Ok(None) };
         check_depth(depth, span.start)?;
         let is_map = matches!(event, Event::MappingStart(..));
-        let (mut bytes, mut height) = (NODE_BYTES, 0);
+        let mut bytes = NODE_BYTES;
+        let mut height = 0;
         let (content, anchor, tag) = match event {
             Event::Alias(anchor) => return self.alias(anchor, depth, span.start).map(Some),
             Event::Scalar(text, style, anchor, tag) => {
@@ -121,7 +123,8 @@ impl<'a> Reader<'a> {
             Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
                 let mut nodes = Vec::new();
                 while let Some(child) = self.node(depth + 1)? {
-                    (bytes, height) = (bytes + child.bytes, height.max(child.height + 1));
+                    bytes += child.bytes;
+                    height = height.max(child.height + 1);
                     nodes.push(child.node);
                 }
                 let pairs = nodes.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone()));
@@ -169,7 +172,8 @@ impl<'a> Reader<'a> {
                 format!("the aliases expand to more than {} MiB", ALIAS_BYTES_MAX >> 20),
             ));
         }
-        (target.node.line, target.node.has_anchor) = (at.line(), false);
+        target.node.line = at.line();
+        target.node.has_anchor = false;
         Ok(target)
     }
 }

@@ -31,7 +31,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("tenure-client", &["tenure-proto", "tenure-text", "tenure-x509"]),
     ("tenure-agent", &["tenure-client", "tenure-text", "tenure-x509"]),
     ("tenure-bench", &["tenure-client", "tenure-proto", "tenure-text"]),
-("tenure-guides", &["tenure-agent", "tenure-client"]),
+    ("tenure-guides", &["tenure-agent", "tenure-client"]),
     ("tenure-sim", &["tenure-replica", "tenure-state"]),
     (
         "tenure-testkit",
@@ -51,7 +51,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "tenure",
         &[
-            "tenure-agent", "tenure-bench",
+            "tenure-agent",
+            "tenure-bench",
             "tenure-client",
             "tenure-proto",
             "tenure-server",
@@ -112,7 +113,11 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ("raft", &["tenure-replica"], "consensus is one file there"),
     ("heed", &["tenure-storage"], "the checkpoint is one file there"),
     ("axum", &["tenure-server", "tenure", "tenure-guides", "workspace-hack"], "they only test with it"),
-    ("anyhow", &["tenure", "tenure-bench", "tenure-server"], "errors that a caller must tell apart are an enum"),
+    (
+        "anyhow",
+        &["tenure", "tenure-bench", "tenure-server"],
+        "errors that a caller must tell apart are an enum",
+    ),
     ("clap", &["tenure", "tenure-bench", "tenure-testkit"], "only programs have flags"),
     ("mimalloc", &["tenure"], "a library does not choose the allocator"),
 ];

@@ -159,7 +159,7 @@ fn architecture_explains_every_folder_and_crate() {
 }
 
 /// Each English page that has a translation, and that translation.
-const TRANSLATIONS: [(&str, &str); 7] = [
+const TRANSLATIONS: [(&str, &str); 20] = [
     ("README.md", "docs/zh/README.md"),
     ("docs/tutorial.md", "docs/zh/tutorial.md"),
     ("docs/guides/leases.md", "docs/zh/leases.md"),
@@ -167,18 +167,33 @@ const TRANSLATIONS: [(&str, &str); 7] = [
     ("docs/guides/services.md", "docs/zh/services.md"),
     ("docs/guides/config-sets.md", "docs/zh/config-sets.md"),
     ("docs/guides/java.md", "docs/zh/java.md"),
+    ("docs/concepts/leases.md", "docs/zh/concepts/leases.md"),
+    ("docs/concepts/components.md", "docs/zh/concepts/components.md"),
+    ("docs/concepts/locks.md", "docs/zh/concepts/locks.md"),
+    ("docs/operations/install.md", "docs/zh/install.md"),
+    ("docs/guides/sessions.md", "docs/zh/sessions.md"),
+    ("docs/guides/go.md", "docs/zh/go.md"),
+    ("docs/guides/go-leases.md", "docs/zh/go-leases.md"),
+    ("docs/guides/go-services.md", "docs/zh/go-services.md"),
+    ("docs/guides/go-web.md", "docs/zh/go-web.md"),
+    ("docs/guides/python.md", "docs/zh/python.md"),
+    ("docs/guides/python-leases.md", "docs/zh/python-leases.md"),
+    ("docs/guides/python-services.md", "docs/zh/python-services.md"),
+    ("docs/guides/python-web.md", "docs/zh/python-web.md"),
 ];
 
-/// The lines of all code blocks, without comments, which may be translated.
+/// The lines of all code blocks, without comments and diagrams, which may be translated.
 fn commands(text: &str) -> Vec<&str> {
+    let mut is_diagram = false;
     let mut is_fenced = false;
     let mut lines = Vec::new();
     for line in text.lines() {
         if line.trim_start().starts_with("```") {
             is_fenced = !is_fenced;
-        } else if is_fenced || line.starts_with("    ") {
+            is_diagram = line == "```mermaid";
+        } else if !is_diagram && (is_fenced || line.starts_with("    ")) {
             let comment = ["# ", "// "].iter().flat_map(|mark| line.match_indices(mark)).map(|(at, _)| at);
-            let end = comment.filter(|at| *at == 0 || line[..*at].ends_with(' ')).min();
+            let end = comment.filter(|at| *at == 0 || line[..*at].ends_with([' ', '\t'])).min();
             lines.push(line[..end.unwrap_or(line.len())].trim_end());
         }
     }

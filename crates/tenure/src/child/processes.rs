@@ -191,7 +191,8 @@ mod tests {
             adopt_by_group(30, &mut all);
             all.iter().filter(|process| process.parent == 30).map(|process| process.id).collect::<Vec<_>>()
         };
-        let (shell, supervisor) = ((10, 1, 10, 10), (30, 20, 30, 30));
+        let shell = (10, 1, 10, 10);
+        let supervisor = (30, 20, 30, 30);
         // 41 is the child of an orphan, and 42 comes from another command.
         let script =
             [shell, (20, 10, 10, 10), (30, 20, 30, 10), (40, 1, 30, 10), (41, 40, 30, 10), (42, 1, 10, 10)];

@@ -98,7 +98,8 @@ impl Supervisor {
 
     fn run(&mut self, command: Pid, args: &Supervise) -> ExitStatus {
         let grace_period = args.kill_leftovers_after_ms.map(Duration::from_millis);
-        let (mut has_leftovers, mut leftovers_until) = (false, None);
+        let mut has_leftovers = false;
+        let mut leftovers_until = None;
         while self.reap(command) && !(args.keep_leftovers && self.status.is_some()) {
             if !self.may_run() {
                 self.kill_all(command);

@@ -56,7 +56,9 @@ fn settings(
     cli::Agent { state_dir, listen, dns, dns_resolver, access, services, limits, .. }: cli::Agent,
 ) -> Result<Settings> {
     let mut settings = Settings::new(state_dir);
-    (settings.listen, settings.dns, settings.dns_resolvers) = (listen, dns.0, dns_resolver);
+    settings.listen = listen;
+    settings.dns = dns.0;
+    settings.dns_resolvers = dns_resolver;
 
     settings.tls = access.tls_cert.zip(access.tls_key);
     settings.allows_plain_http = access.allow_plain_http;
@@ -73,9 +75,11 @@ fn settings(
     settings.token_files = files.into_iter().filter_map(|(role, file)| Some((role, file?))).collect();
 
     settings.service_files = services.files;
-    (settings.node, settings.address, settings.datacenter) =
-        (services.node, services.address, services.datacenter);
-    (settings.ttl, settings.grace) = (services.ttl, services.grace);
+    settings.node = services.node;
+    settings.address = services.address;
+    settings.datacenter = services.datacenter;
+    settings.ttl = services.ttl;
+    settings.grace = services.grace;
     settings.requires_node_names = services.require_node_names;
     settings.check_networks = services.allow_check_network;
     settings.check_tls = services.check_tls.settings().map_err(|error| Failure::Usage(error.to_string()))?;

@@ -32,7 +32,8 @@ struct Created {
 
 impl Created {
     fn new(directory: &Directory, name: &str, kind: &'static str, signed: &Signed) -> Created {
-        let (certificate, key) = (directory.path(name, "pem"), directory.path(name, "key"));
+        let certificate = directory.path(name, "pem");
+        let key = directory.path(name, "key");
         let expires = date(signed.expires.unix_timestamp() * 1000);
         Created { name: name.to_owned(), kind, certificate, key, expires }
     }
@@ -121,7 +122,8 @@ fn create(
 ) -> Result<Created> {
     let name = subject.name();
     if directory.has(name, "pem") {
-        let (path, kind) = (directory.path(name, "pem"), subject.kind());
+        let path = directory.path(name, "pem");
+        let kind = subject.kind();
         return Err(
             Failure::Conflict(format!("{path} exists; `tenure cert {kind} --renew` replaces it")).into()
         );
@@ -139,7 +141,8 @@ fn renew(
     subject: Subject<'_>,
     valid_for: Duration,
 ) -> Result<Created> {
-    let (name, kind) = (subject.name(), subject.kind());
+    let name = subject.name();
+    let kind = subject.kind();
     let path = directory.path(name, "pem");
     if !directory.has(name, "pem") {
         return Err(Failure::NotFound(format!("{path} does not exist; to create it, omit --renew")).into());

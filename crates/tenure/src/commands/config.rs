@@ -229,14 +229,16 @@ async fn set(client: &Client, args: cli::ConfigSet, out: &mut Out) -> Result<()>
     };
     let lease = set.put_for(&author(by), &item, &value, time).await?;
     if items::get(&old, &item).is_none() {
-        let (item, set) = (shown(item.as_bytes()), set.name());
+        let item = shown(item.as_bytes());
+        let set = set.name();
         print::warn(&format!(
             "{item} is a new item of {set}, so it overrides nothing; `tenure config get {set}` lists the items"
         ));
     }
     match out.format() {
         Format::Table => {
-            let (item, value) = (shown(item.as_bytes()), shown(plain(&value).as_bytes()));
+            let item = shown(item.as_bytes());
+            let value = shown(plain(&value).as_bytes());
             out.line(&format!("{item} of {} is {value} for {} (lease {lease})", set.name(), show(time)))?;
         }
         Format::Name => out.line(&lease.to_string())?,
@@ -268,7 +270,8 @@ async fn rm(client: &Client, args: cli::ConfigRm, out: &mut Out) -> Result<()> {
             }
             match out.format() {
                 Format::Table if version > 1 => {
-                    let (name, last) = (set.name(), version - 1);
+                    let name = set.name();
+                    let last = version - 1;
                     out.line(&format!(
                         "removed {name}; to restore it, use `tenure config rollback {name} {last}`"
                     ))?;

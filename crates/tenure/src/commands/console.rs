@@ -31,7 +31,8 @@ pub async fn console(client: &Client, args: &cli::Console, out: &mut Out) -> Res
     let address = args.listen.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT)));
     settings.listen = vec![Listen::Tcp { address, uses_tls: None }];
     settings.moves_ports = args.listen.is_none();
-    (settings.dns, settings.instance_count_max) = (None, 0);
+    settings.dns = None;
+    settings.instance_count_max = 0;
     settings.requires_tokens = args.read_only || client.has_credentials();
     let agent = start(client.clone(), settings).await?;
 

@@ -18,7 +18,8 @@ pub async fn defrag(client: &Client, args: &Defrag, out: &mut Out) -> Result<()>
     } else {
         Around::given(client)
     };
-    let (mut all, mut answered) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut answered = 0;
     for (endpoint, alone) in client.endpoints().zip(client.each()) {
         let done = one(&alone).await;
         answered += usize::from(is_answered(&done));

@@ -38,7 +38,8 @@ fn run_child(dir: &Path) -> io::Result<Option<(u64, String)>> {
     let mut command = Command::new(os::own_program());
     command.args(["replay", "--"]).arg(dir).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn()?;
-    let (mut index, mut cause) = (None, None);
+    let mut index = None;
+    let mut cause = None;
     for line in BufReader::new(child.stdout.take().expect("it is a pipe")).lines().map_while(Result::ok) {
         match line.parse() {
             Ok(number) => index = Some(number),

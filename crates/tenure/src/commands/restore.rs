@@ -28,7 +28,8 @@ pub fn restore(args: Restore, out: &mut Out) -> Result<()> {
     let Restore { file, member, keep_revision, hash } = args;
     let mut plan = Plan::of(&member)?;
     if keep_revision {
-        (plan.options, plan.is_move) = (PLANNED_MOVE, true);
+        plan.options = PLANNED_MOVE;
+        plan.is_move = true;
     }
     let source = Source::open(&file)?;
     let restored = plan.write(move |target| backup::restore(source, hash.check(), target))?;

@@ -138,7 +138,8 @@ impl Rotation {
         let mut continuation = self.good.map(|good| Continuation::of(&self.folder.path(good))).transpose()?;
         self.folder.remove_leftovers()?;
         let mut download = Download::start(client).await?;
-        let (mut file, mut written_bytes) = (self.folder.create_new(), 0);
+        let mut file = self.folder.create_new();
+        let mut written_bytes = 0;
         while let Some(piece) = download.next().await? {
             if let Some(continuation) = &mut continuation {
                 continuation.take(&piece)?;
@@ -187,11 +188,13 @@ impl Rotation {
         let all = folder.stamps()?;
         let paths = |stamps: &[Stamp]| stamps.iter().map(|stamp| folder.path(*stamp)).collect::<Vec<_>>();
         let others: Vec<_> = all.iter().copied().filter(|stamp| !series.contains(stamp)).collect();
-        let (file, others) = (folder.path(new), paths(&others));
+        let file = folder.path(new);
+        let others = paths(&others);
         match out.format() {
             Format::Table => {
                 let Counts { revision, keys, leases, .. } = summary.counts;
-                let (file, size) = (file.display(), size(summary.total_size.cast_signed()));
+                let file = file.display();
+                let size = size(summary.total_size.cast_signed());
                 print::note(&format!(
                     "{file} saved, {size}: {keys} keys, {leases} leases, revision {revision}"
                 ));

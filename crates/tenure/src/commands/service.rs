@@ -157,7 +157,8 @@ mod tests {
             let record: Record =
                 serde_json::from_value(serde_json::json!({ "address": "a", "output": output }))
                     .expect("valid");
-            let (service, id) = ("web".into(), "1".into());
+            let service = "web".into();
+            let id = "1".into();
             note(&Instance { service, id, state: State::Healthy, maintenance: None, record })
         };
         assert_eq!(note("up\n\n  2 workers\n"), "up · 2 workers");

@@ -72,7 +72,8 @@ async fn save_to_pipe(client: &Client, pipe: Arc<Pipe>) -> Result<()> {
 }
 
 pub fn status(args: SnapshotStatus, out: &mut Out) -> Result<()> {
-    let (source, hash_check) = (Source::open(&args.file)?, args.hash.check());
+    let source = Source::open(&args.file)?;
+    let hash_check = args.hash.check();
     let name = source.name().to_owned();
     let summary =
         interruptible::run(move |on_progress| Ok(backup::status(source, hash_check, on_progress)?))?;
@@ -82,7 +83,8 @@ pub fn status(args: SnapshotStatus, out: &mut Out) -> Result<()> {
             let Summary { hash, counts, compact_revision, total_size, .. } = &summary;
             let Counts { revision, keys, leases, .. } = counts;
             if summary.etcd.is_some() {
-                let (file, used) = (name.display(), size(summary.size_in_use.cast_signed()));
+                let file = name.display();
+                let used = size(summary.size_in_use.cast_signed());
                 print::note(&format!(
                     "{file} is a snapshot of etcd. In Tenure, its data counts as {used} towards --quota-backend-bytes"
                 ));

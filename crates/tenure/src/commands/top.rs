@@ -59,7 +59,8 @@ pub async fn top(client: &Client, args: &Top, out: &mut Out) -> Result<()> {
                     if !is_lost {
                         print::warn(&format!("the list is out of date: {error}; retrying"));
                     }
-                    (is_lost, line_count) = (true, 0);
+                    is_lost = true;
+                    line_count = 0;
                     sleep(args.interval).await;
                 }
                 sample => break sample?,

@@ -11,7 +11,8 @@ use crate::{
 
 pub async fn finish(client: &Client, out: &mut Out) -> Result<()> {
     let finished = members::finish_upgrade(client).await.map_err(exit::of_report)?;
-    let (previous, format) = (finished.previous_format, finished.format);
+    let previous = finished.previous_format;
+    let format = finished.format;
     match out.format() {
         Format::Table if previous == format => {
             out.line(&format!("nothing to finish: the cluster uses format {format}"))?;

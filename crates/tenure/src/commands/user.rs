@@ -30,12 +30,14 @@ pub async fn user(client: &Client, command: &User, out: &mut Out) -> Result<()> 
             report("Password updated", change(name, None, header), out)
         }
         User::GrantRole(args) => {
-            let (name, role) = (&args.name, &args.role);
+            let name = &args.name;
+            let role = &args.role;
             let header = client.user_grant_role(name, role).await?.header;
             report(&format!("Role {role} is granted to user {name}"), change(name, Some(role), header), out)
         }
         User::RevokeRole(args) => {
-            let (name, role) = (&args.name, &args.role);
+            let name = &args.name;
+            let role = &args.role;
             let header = client.user_revoke_role(name, role).await?.header;
             report(&format!("Role {role} is revoked from user {name}"), change(name, Some(role), header), out)
         }
@@ -106,7 +108,8 @@ async fn get(client: &Client, args: &UserGet, out: &mut Out) -> Result<()> {
                 view::Role { header: None, role, permissions }
             });
             let detail = args.detail.then(|| detail.collect());
-            let (header, roles) = (response.header.into(), response.roles.clone());
+            let header = response.header.into();
+            let roles = response.roles.clone();
             out.document(&view::User { header, user: &args.name, roles, detail })?;
         }
     }

@@ -31,7 +31,9 @@ pub fn print(summary: &Summary, format: WriteOut, out: &mut Out) -> Result<()> {
         Some(etcd) => (etcd.database_size, etcd.storage_version.clone().unwrap_or_default()),
         None => (summary.total_size, ETCD_CLUSTER_VERSION.to_owned()),
     };
-    let (hash, revision, total_key) = (summary.hash, summary.counts.revision, summary.counts.keys);
+    let hash = summary.hash;
+    let revision = summary.counts.revision;
+    let total_key = summary.counts.keys;
     let cells = [
         format!("{hash:x}"),
         revision.to_string(),
@@ -57,7 +59,9 @@ pub fn print(summary: &Summary, format: WriteOut, out: &mut Out) -> Result<()> {
 }
 
 fn table(cells: &[String; 5]) -> Vec<String> {
-    let (mut rules, mut headings, mut values) = (Vec::new(), Vec::new(), Vec::new());
+    let mut rules = Vec::new();
+    let mut headings = Vec::new();
+    let mut values = Vec::new();
     for (heading, cell) in ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"].iter().zip(cells) {
         let width = heading.len().max(cell.len());
         rules.push("─".repeat(width + 2));

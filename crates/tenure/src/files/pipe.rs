@@ -63,7 +63,7 @@ impl Pipe {
 
 /// As after `2>&1` or under `nohup`. `/dev/null` does not count.
 fn is_stderr(file: &File) -> io::Result<bool> {
-    let (own, stderr) =
-        (file.metadata()?, File::from(io::stderr().as_fd().try_clone_to_owned()?).metadata()?);
+    let own = file.metadata()?;
+    let stderr = File::from(io::stderr().as_fd().try_clone_to_owned()?).metadata()?;
     Ok((own.dev(), own.ino()) == (stderr.dev(), stderr.ino()) && !own.file_type().is_char_device())
 }

@@ -40,7 +40,8 @@ pub fn process(id: i32) -> Option<Process> {
 }
 
 pub fn processes() -> Vec<Process> {
-    let (mut system, foreground) = (System::new(), foreground());
+    let mut system = System::new();
+    let foreground = foreground();
     system.refresh_processes_specifics(ProcessesToUpdate::All, false, basics());
     system.processes().values().map(|found| describe(found, foreground)).collect()
 }
@@ -50,7 +51,8 @@ fn basics() -> ProcessRefreshKind {
 }
 
 fn read<T>(id: u32, what: ProcessRefreshKind, take: impl FnOnce(&sysinfo::Process) -> T) -> Option<T> {
-    let (mut system, id) = (System::new(), sysinfo::Pid::from_u32(id));
+    let mut system = System::new();
+    let id = sysinfo::Pid::from_u32(id);
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, what);
     system.process(id).map(take)
 }

@@ -69,7 +69,8 @@ fn write_queued() {
     loop {
         let waited = CHANGED.wait_while(lock(), |queue| queue.lines.is_empty());
         let mut queue = waited.unwrap_or_else(PoisonError::into_inner);
-        let (lines, dropped_count) = (mem::take(&mut queue.lines), mem::take(&mut queue.dropped_count));
+        let lines = mem::take(&mut queue.lines);
+        let dropped_count = mem::take(&mut queue.dropped_count);
         queue.is_writing = true;
         drop(queue);
         if dropped_count > 0 {

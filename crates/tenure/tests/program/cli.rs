@@ -283,7 +283,18 @@ fn each_command_has_a_manual_page_with_its_flags_and_examples() {
 
 #[test]
 fn an_archive_contains_the_program_licences_and_protos() {
-    require_programs!("bash", "cargo", "awk", "find", "gzip", "mktemp", "python3", "realpath", "sha256sum", "strip");
+    require_programs!(
+        "bash",
+        "cargo",
+        "awk",
+        "find",
+        "gzip",
+        "mktemp",
+        "python3",
+        "realpath",
+        "sha256sum",
+        "strip"
+    );
     if !succeeds(&["sh", "-c", "tar --version | grep -q GNU"]) {
         return skip("GNU tar is not installed");
     }

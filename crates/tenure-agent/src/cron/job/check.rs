@@ -43,7 +43,8 @@ impl Job {
             entry.runners.retain(|runner| *runner == self.runner || !ended.contains(&runner.session));
 
             let verdict = self.check_clock(&entry).await?;
-            let (now, recorded) = (self.clock.now(), entry.reached());
+            let now = self.clock.now();
+            let recorded = entry.reached();
             let is_ahead = verdict == Verdict::EntryIsAhead;
             if is_ahead {
                 entry.correct_since(now);

@@ -89,7 +89,8 @@ pub async fn history(client: &Client, name: &Bytes) -> Result<Vec<Turn>, ReportE
 /// Newest first.
 async fn recent(client: &Client, name: &Bytes) -> Result<Vec<Held>, ClientError> {
     let now = since::current_revision(client, name).await?;
-    let (mut turns, mut oldest) = (Vec::new(), 1);
+    let mut turns = Vec::new();
+    let mut oldest = 1;
     for window in WINDOWS {
         let start = loop {
             let start = oldest.max(now - window);
@@ -188,7 +189,8 @@ fn turns(name: &Bytes, mut queue: LockQueue, events: &[Event]) -> Option<Vec<Hel
         let revision = events.first().map(revision_of);
         let mut ended = std::mem::take(&mut open);
         for key in queue.holders().iter().filter(|key| is_claim(name, key)) {
-            let (token, lease) = (key.create_revision, key.lease);
+            let token = key.create_revision;
+            let lease = key.lease;
             let at = ended.remove(&(token, lease)).unwrap_or_else(|| {
                 turns.push(Held { token, lease, from: revision, until: None });
                 turns.len() - 1

@@ -25,7 +25,8 @@ pub async fn page(
     client: &Client,
     mut request: ListQueuesRequest,
 ) -> Result<(Vec<view::Lock>, Bytes), ClientError> {
-    let (mut locks, limit) = (Vec::new(), request.limit as usize);
+    let mut locks = Vec::new();
+    let limit = request.limit as usize;
     for _ in 0..REQUESTS_MAX {
         let listed = client.list_queues(request.clone()).await?;
         let revision = listed.header.unwrap_or_default().revision;

@@ -51,7 +51,8 @@ pub(in crate::serve) async fn move_leader(mut call: Call) -> Result<Response> {
 
 /// If the backup fails, the response breaks off, so the client does not take it for complete.
 pub(in crate::serve) async fn backup(call: Call) -> Result<Response> {
-    let (waiting, mut snapshot) = (call.agent.start_waiting()?, call.agent.client.snapshot().await?);
+    let waiting = call.agent.start_waiting()?;
+    let mut snapshot = call.agent.client.snapshot().await?;
     // A refusal arrives in place of the first part.
     let first = snapshot.next().await?;
     let parts = stream::try_unfold((first, snapshot, waiting), async |(part, mut snapshot, waiting)| {

@@ -24,10 +24,11 @@ use crate::{
 };
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (paging, prefix) =
-        (Paging::of(&call.query)?, call.query.text("prefix").unwrap_or_default().to_owned());
+    let paging = Paging::of(&call.query)?;
+    let prefix = call.query.text("prefix").unwrap_or_default().to_owned();
     live::respond(&call, move |agent| {
-        let (paging, prefix) = (paging.clone(), prefix.clone());
+        let paging = paging.clone();
+        let prefix = prefix.clone();
         async move {
             let first = String::from_utf8_lossy(&paging.start);
             let sets = ConfigSet::list_from(&agent.client, &prefix, &first, paging.limit + 1).await?;
@@ -76,7 +77,8 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn publish(mut call: Call) -> Result<Response> {
-    let (items, set) = (formats::read(&mut call).await?, to_change(&call)?);
+    let items = formats::read(&mut call).await?;
+    let set = to_change(&call)?;
     if call.query.has("convert") {
         call.query.required("convert")?;
         return formats::respond(&call, items.into(), call.query.parsed("convert")?).await;
@@ -89,7 +91,8 @@ pub(in crate::serve) async fn publish(mut call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn patch(mut call: Call) -> Result<Response> {
-    let (items, set) = (formats::read(&mut call).await?, to_change(&call)?);
+    let items = formats::read(&mut call).await?;
+    let set = to_change(&call)?;
     if call.query.has("convert") {
         return Err(invalid_parameter("convert", "is only for PUT"));
     }
@@ -104,10 +107,12 @@ pub(in crate::serve) async fn delete(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn history(call: Call) -> Result<Response> {
-    let (set, paging) = (ConfigSet::new(&call.agent.client, &call.path[0])?, Paging::of(&call.query)?);
+    let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
+    let paging = Paging::of(&call.query)?;
     let is_reversed = call.query.switch("newest_first")?;
     live::respond(&call, move |_| {
-        let (set, paging) = (set.clone(), paging.clone());
+        let set = set.clone();
+        let paging = paging.clone();
         async move {
             let mut versions = set.history_entries().await?;
             if versions.is_empty() {
@@ -124,9 +129,11 @@ pub(in crate::serve) async fn history(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn expired(call: Call) -> Result<Response> {
-    let (set, paging) = (ConfigSet::new(&call.agent.client, &call.path[0])?, Paging::of(&call.query)?);
+    let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
+    let paging = Paging::of(&call.query)?;
     live::respond(&call, move |_| {
-        let (set, paging) = (set.clone(), paging.clone());
+        let set = set.clone();
+        let paging = paging.clone();
         async move {
             let mut expired: Vec<_> = set.expired().await?.into_iter().map(view::Expired::from).collect();
             if expired.is_empty() && set.history().await?.is_empty() {
@@ -150,9 +157,11 @@ pub(in crate::serve) async fn roll_back(mut call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn overrides(call: Call) -> Result<Response> {
-    let (set, paging) = (ConfigSet::new(&call.agent.client, &call.path[0])?, Paging::of(&call.query)?);
+    let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
+    let paging = Paging::of(&call.query)?;
     live::respond(&call, move |agent| {
-        let (set, paging) = (set.clone(), paging.clone());
+        let set = set.clone();
+        let paging = paging.clone();
         async move {
             let overrides = reports::config::overrides(&agent.client, &set.read().await?).await;
             Ok(paging.cut(overrides, |one| format!("{}\0{}", one.overridden.item, one.overridden.set).into()))
@@ -167,14 +176,16 @@ pub(in crate::serve) async fn put_override(mut call: Call) -> Result<Response> {
     let time = fields.duration("for")?.filter(|time| *time >= TTL_MIN);
     let time = time.ok_or_else(|| fields.invalid("for", "use a duration of at least 100ms, such as 30m"))?;
     fields.finish()?;
-    let (set, item) = (to_change(&call)?, item(&call)?);
+    let set = to_change(&call)?;
+    let item = item(&call)?;
     let lease = set.put_for(&author(&call)?, item, &value, time).await?;
     call.agent.sets.wait_until_visible(&set).await;
     Ok(json(&view::Overridden::new(set.name(), item, value, lease)))
 }
 
 pub(in crate::serve) async fn end_override(call: Call) -> Result<Response> {
-    let (set, item) = (ConfigSet::new(&call.agent.client, &call.path[0])?, item(&call)?);
+    let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
+    let item = item(&call)?;
     match expected_lease(&call)? {
         Some(lease) => set.end_override_with(item, lease).await?,
         None => set.end_override(item).await?,

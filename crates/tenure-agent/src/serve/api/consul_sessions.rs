@@ -53,7 +53,8 @@ struct Secrets {
 }
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (paging, has_secrets) = (Paging::of(&call.query)?, call.caller.may(Need::Admin));
+    let paging = Paging::of(&call.query)?;
+    let has_secrets = call.caller.may(Need::Admin);
     live::respond(&call, move |agent| page(agent.client.clone(), paging.clone(), has_secrets)).await
 }
 
@@ -84,7 +85,8 @@ fn public_part(id: &[u8]) -> &[u8] {
 }
 
 fn row(session: Session, lease: &Lease, has_secrets: bool) -> Row {
-    let (id, lock_delay_ms) = (session.id, session.lock_delay().as_millis() as u64);
+    let id = session.id;
+    let lock_delay_ms = session.lock_delay().as_millis() as u64;
     let Terms { name, node, behavior, ttl, node_checks, service_checks, .. } = session.terms;
     let held = || lease.keys.iter().filter_map(|key| keys::held_through(key));
     Row {

@@ -14,10 +14,11 @@ use crate::{
 };
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (paging, prefix) =
-        (Paging::of(&call.query)?, call.query.text("prefix").unwrap_or_default().to_owned());
+    let paging = Paging::of(&call.query)?;
+    let prefix = call.query.text("prefix").unwrap_or_default().to_owned();
     live::respond(&call, move |agent| {
-        let (paging, prefix) = (paging.clone(), prefix.clone());
+        let paging = paging.clone();
+        let prefix = prefix.clone();
         async move {
             let first = String::from_utf8_lossy(&paging.start);
             let (jobs, next) = jobs::page(&agent.client, &prefix, &first, paging.limit).await?;
@@ -28,9 +29,11 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn runs(call: Call) -> Result<Response> {
-    let (paging, job) = (Paging::of(&call.query)?, call.path[0].clone());
+    let paging = Paging::of(&call.query)?;
+    let job = call.path[0].clone();
     live::respond(&call, move |agent| {
-        let (paging, job) = (paging.clone(), job.clone());
+        let paging = paging.clone();
+        let job = job.clone();
         async move {
             Ok(paging.cut(jobs::runs(&agent.client, &job).await?, |run| {
                 run.listing.record.scheduled.to_be_bytes().into()
@@ -41,9 +44,11 @@ pub(in crate::serve) async fn runs(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn timeline(call: Call) -> Result<Response> {
-    let (paging, job) = (Paging::of(&call.query)?, call.path[0].clone());
+    let paging = Paging::of(&call.query)?;
+    let job = call.path[0].clone();
     live::respond(&call, move |agent| {
-        let (paging, job) = (paging.clone(), job.clone());
+        let paging = paging.clone();
+        let job = job.clone();
         async move {
             let runs = jobs::runs(&agent.client, &job).await?;
             let entries = jobs::timeline(runs, &cron::status(&agent.client, &job).await?.missed);

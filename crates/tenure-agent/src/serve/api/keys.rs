@@ -39,7 +39,8 @@ struct Listing {
 }
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (prefix, separator) = (call.query.bytes("prefix"), call.query.bytes("separator"));
+    let prefix = call.query.bytes("prefix");
+    let separator = call.query.bytes("separator");
     let listing =
         Listing { prefix, separator, paging: Paging::of(&call.query)?, secrets: Secrets::of(&call) };
     listing.secrets.check(&listing.prefix)?;
@@ -54,8 +55,10 @@ impl Listing {
     /// Reads a page. It skips each folder with a new read, so its cost does not depend on the number of keys below.
     async fn read(&self, client: &Client) -> Result<Page<Row>> {
         let KeyRange { key, range_end } = KeyRange::prefix(self.prefix.clone());
-        let (mut start, mut rows) = (key.max(self.paging.start.clone().into()), Vec::new());
-        let (mut revision, mut limit) = (0, self.paging.limit + 1);
+        let mut start = key.max(self.paging.start.clone().into());
+        let mut rows = Vec::new();
+        let mut revision = 0;
+        let mut limit = self.paging.limit + 1;
         loop {
             let read = Get::new(KeyRange::between(start, range_end.clone())).keys_only().limit(limit as i64);
             let found = client.get(read.revision(revision)).await?;
@@ -110,7 +113,8 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
 
 /// The body is the value, byte for byte. The key keeps its lease.
 pub(in crate::serve) async fn write(mut call: Call) -> Result<Response> {
-    let (key, value) = (key(&call)?, Bytes::from(call.bytes(BODY_BYTES_MAX).await?));
+    let key = key(&call)?;
+    let value = Bytes::from(call.bytes(BODY_BYTES_MAX).await?);
     let expected = expected_revision(&call)?;
     loop {
         let revision = match expected {

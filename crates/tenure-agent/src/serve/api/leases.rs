@@ -20,7 +20,9 @@ use crate::{
 };
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (query, paging, secrets) = (&call.query, Paging::of(&call.query)?, Secrets::of(&call));
+    let query = &call.query;
+    let paging = Paging::of(&call.query)?;
+    let secrets = Secrets::of(&call);
     let ids = query.all("ids").flat_map(|ids| ids.split(',')).map(|id| id.parse().map(|LeaseId(id)| id));
     let (state, ended) = state(query)?;
     let request = ListRequest {
@@ -70,7 +72,8 @@ fn state(query: &Query) -> Result<(State, bool)> {
 }
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
-    let (id, secrets) = (id(&call)?, Secrets::of(&call));
+    let id = id(&call)?;
+    let secrets = Secrets::of(&call);
     let limit = call.query.parsed("limit")?.unwrap_or(usize::MAX);
     live::respond(&call, move |agent| async move {
         let mut lease = reports::leases::with_keys(&agent.client, id).await?;
@@ -90,7 +93,8 @@ pub(in crate::serve) async fn explain(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn revoke(mut call: Call) -> Result<Response> {
-    let (id, reason) = (id(&call)?, reason(&mut call).await?);
+    let id = id(&call)?;
+    let reason = reason(&mut call).await?;
     let mut revoked = None;
     call.agent.client.revoke_any(&[id], &reason, |_, response| revoked = Some(response)).await?;
     match revoked.filter(|response| response.not_found.is_empty()) {

@@ -22,7 +22,8 @@ use crate::{
 };
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (paging, secrets) = (Paging::of(&call.query)?, Secrets::of(&call));
+    let paging = Paging::of(&call.query)?;
+    let secrets = Secrets::of(&call);
     let request = ListQueuesRequest {
         prefix: call.query.bytes("prefix"),
         contended: call.query.switch("contended")?,
@@ -48,7 +49,8 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn queue(call: Call) -> Result<Response> {
-    let (name, Paging { limit, start }) = (name(&call)?, Paging::of(&call.query)?);
+    let name = name(&call)?;
+    let Paging { limit, start } = Paging::of(&call.query)?;
     let from = Place::from_bytes(&start)
         .ok_or_else(|| invalid_parameter("page", "use the header Tenure-Next-Page of a response"))?;
     live::respond(&call, move |agent| {

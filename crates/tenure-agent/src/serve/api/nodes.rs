@@ -30,10 +30,11 @@ struct Row {
 }
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (paging, prefix) =
-        (Paging::of(&call.query)?, call.query.text("prefix").unwrap_or_default().to_lowercase());
+    let paging = Paging::of(&call.query)?;
+    let prefix = call.query.text("prefix").unwrap_or_default().to_lowercase();
     live::respond(&call, move |agent| {
-        let (paging, read) = (paging.clone(), Get::prefix(format!("{NODES}{prefix}")));
+        let paging = paging.clone();
+        let read = Get::prefix(format!("{NODES}{prefix}"));
         async move {
             let records = agent.client.get(read).await?.kvs;
             let rows = records.iter().filter_map(Node::decode).map(row).collect();

@@ -48,11 +48,14 @@ struct Lost {
 type Group = Vec<Arc<Removal>>;
 
 pub(in crate::serve) async fn instances(call: Call) -> Result<Response> {
-    let (paging, service) = (Paging::of(&call.query)?, call.query.required("service")?.to_owned());
+    let paging = Paging::of(&call.query)?;
+    let service = call.query.required("service")?.to_owned();
     check_name(&service).map_err(|why| invalid_parameter("service", why))?;
     let id = call.query.text("id").map(str::to_owned);
     live::respond(&call, move |agent| {
-        let (paging, service, id) = (paging.clone(), service.clone(), id.clone());
+        let paging = paging.clone();
+        let service = service.clone();
+        let id = id.clone();
         async move {
             let mut found = absent(&agent, Some(&service)).await?;
             found.retain(|one| id.as_ref().is_none_or(|id| *id == one.id));
@@ -89,10 +92,11 @@ async fn respond_with_services<T: Serialize + Send + 'static>(
     call: &Call,
     page: fn(&Paging, Vec<Group>) -> Page<T>,
 ) -> Result<Response> {
-    let (paging, prefix) =
-        (Paging::of(&call.query)?, call.query.text("prefix").unwrap_or_default().to_owned());
+    let paging = Paging::of(&call.query)?;
+    let prefix = call.query.text("prefix").unwrap_or_default().to_owned();
     live::respond(call, move |agent| {
-        let (paging, prefix) = (paging.clone(), prefix.clone());
+        let paging = paging.clone();
+        let prefix = prefix.clone();
         async move {
             let mut groups = BTreeMap::<String, Group>::new();
             for one in absent(&agent, None).await? {
@@ -112,7 +116,8 @@ async fn respond_with_services<T: Serialize + Send + 'static>(
 async fn absent(agent: &Context, service: Option<&str>) -> Result<Vec<Arc<Removal>>> {
     agent.catalog.age(service).await?;
     let all = agent.removals.list().await?;
-    let (list, mut seen) = (agent.catalog.list(), HashSet::new());
+    let list = agent.catalog.list();
+    let mut seen = HashSet::new();
     let wanted = all.iter().filter(|one| service.is_none_or(|name| name == one.service));
     let last = wanted.filter(|&one| seen.insert((&one.service, &one.id)));
     Ok(last.filter(|one| list.instance(&one.service, &one.id).is_none()).cloned().collect())

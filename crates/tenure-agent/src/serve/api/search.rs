@@ -85,7 +85,8 @@ struct Search {
 
 pub(in crate::serve) async fn find(call: Call) -> Result<Response> {
     call.query.required("q")?;
-    let (text, limit) = (call.query.short("q")?, Paging::of(&call.query)?.limit);
+    let text = call.query.short("q")?;
+    let limit = Paging::of(&call.query)?.limit;
     let search = Search { lowercase: text.to_lowercase(), text, limit };
     live::respond(&call, move |agent| {
         let search = search.clone();
@@ -98,7 +99,8 @@ impl Search {
     async fn run(self, agent: &Context) -> Result<Results> {
         // Only one search runs at a time, which limits their memory.
         let _guard = agent.search_mutex.lock().await;
-        let (client, all_sets) = (&agent.client, set_key(""));
+        let client = &agent.client;
+        let all_sets = set_key("");
         let only_names = |get: Get| get.keys_only().limit(NAMES_PER_READ);
         let ((services, instances), sets, values, jobs) = tokio::join!(
             self.in_catalog(agent),
@@ -147,7 +149,8 @@ impl Search {
 
     async fn scan(&self, client: &Client, prefix: &str, shape: fn(Get) -> Get) -> Scan {
         let mut scan = Scan { prefix_len: prefix.len(), keys: Vec::new(), unsearched: None };
-        let (mut rest, mut bytes) = (KeyRange::prefix(prefix.to_owned()), 0);
+        let mut rest = KeyRange::prefix(prefix.to_owned());
+        let mut bytes = 0;
         scan.unsearched = loop {
             let page = match client.get(shape(Get::new(rest.clone()))).await {
                 Ok(page) => page,

@@ -37,7 +37,8 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
 pub(in crate::serve) async fn instances(call: Call) -> Result<Response> {
     let name = call.path[0].clone();
     check_name(&name).map_err(Problem::invalid)?;
-    let (selection, has_checks) = (Selection::of(&call.query)?, call.query.switch("checks")?);
+    let selection = Selection::of(&call.query)?;
+    let has_checks = call.query.switch("checks")?;
     if call.query.switch("since")? {
         return instances_with_since(&call, selection, has_checks).await;
     }
@@ -49,9 +50,12 @@ pub(in crate::serve) async fn instances(call: Call) -> Result<Response> {
 
 /// The copy has no times, so this needs the cluster.
 async fn instances_with_since(call: &Call, selection: Selection, has_checks: bool) -> Result<Response> {
-    let (name, paging) = (call.path[0].clone(), Paging::of(&call.query)?);
+    let name = call.path[0].clone();
+    let paging = Paging::of(&call.query)?;
     live::respond(call, move |agent| {
-        let (name, paging, selection) = (name.clone(), paging.clone(), selection.clone());
+        let name = name.clone();
+        let paging = paging.clone();
+        let selection = selection.clone();
         async move {
             agent.catalog.age(Some(&name)).await?;
             let found = selection.instances(&agent.catalog.list(), &name, &paging).map(Instance::clone);
@@ -70,7 +74,8 @@ async fn respond<T: Serialize>(
     service: Option<&str>,
     page: impl Fn(&List, &Paging) -> Page<T> + Send + Sync + 'static,
 ) -> Result<Response> {
-    let (paging, catalog) = (Paging::of(&call.query)?, Arc::clone(&call.agent.catalog));
+    let paging = Paging::of(&call.query)?;
+    let catalog = Arc::clone(&call.agent.catalog);
     let age = catalog.age(service).await?;
     if !events::is_wanted(call) {
         return Ok(with_age(page(&catalog.list(), &paging).respond(), age));
@@ -92,7 +97,9 @@ async fn respond<T: Serialize>(
 
 pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     check_lease(&call).await?;
-    let (agent, service, id) = (&call.agent, &call.path[0], &call.path[1]);
+    let agent = &call.agent;
+    let service = &call.path[0];
+    let id = &call.path[1];
     let own_id = split_id(id).0;
     match agent.local.own(own_id).filter(|own| (&own.service, &own.id) == (service, id)) {
         Some(_) => drop(agent.local.deregister(own_id).await?),
@@ -125,7 +132,8 @@ async fn check_lease(call: &Call) -> Result<()> {
 }
 
 async fn done(call: &Call, status: &'static str, is_done: fn(Option<&Instance>) -> bool) -> Result<Response> {
-    let (service, id) = (&call.path[0], &call.path[1]);
+    let service = &call.path[0];
+    let id = &call.path[1];
     call.agent.catalog.wait_until_visible(service, id, is_done).await;
     Ok(json(&view::ServiceChange::new(service, id, status)))
 }

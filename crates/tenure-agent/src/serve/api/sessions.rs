@@ -50,9 +50,11 @@ pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    let (user, paging) = (call.query.required("user")?.to_owned(), Paging::of(&call.query)?);
+    let user = call.query.required("user")?.to_owned();
+    let paging = Paging::of(&call.query)?;
     live::respond(&call, move |agent| {
-        let (user, paging) = (user.clone(), paging.clone());
+        let user = user.clone();
+        let paging = paging.clone();
         async move {
             let page =
                 paging.cut(agent.sessions.of_user(&user).await?, |session| session.id.to_string().into());
@@ -63,7 +65,8 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn end_all(call: Call) -> Result<Response> {
-    let (user, agent) = (call.query.required("user")?, &call.agent);
+    let user = call.query.required("user")?;
+    let agent = &call.agent;
     let sessions = agent.sessions.of_user(user).await.unwrap_or_default();
     let count = agent.sessions.end_all(user).await?;
     sessions.iter().for_each(|session| forget(agent, session.id));

@@ -16,7 +16,9 @@ fn with_imports(path: &str, source: &dyn Fn(&str) -> Option<String>, added: &mut
     let Some(text) = added.insert(path.to_owned()).then(|| source(path)).flatten() else {
         return String::new();
     };
-    let (mut before, mut body, mut exports) = (String::new(), Vec::new(), Vec::new());
+    let mut before = String::new();
+    let mut body = Vec::new();
+    let mut exports = Vec::new();
     let mut rest = text.as_str();
     while let Some((line, after_line)) = rest.split_once('\n') {
         if let Some((names, relative, after_import)) = import(rest) {

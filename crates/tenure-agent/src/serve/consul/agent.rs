@@ -32,7 +32,8 @@ const REFUSED_IDS_MAX: usize = 64;
 
 /// Some clients require fields that mean nothing here.
 pub(in crate::serve) async fn itself(call: Call) -> Result<Response> {
-    let (node, datacenter) = (&call.agent.local.node, &call.agent.settings.datacenter);
+    let node = &call.agent.local.node;
+    let datacenter = &call.agent.settings.datacenter;
     let version = env!("CARGO_PKG_VERSION");
     Ok(json(&json!({
         "Config": {"Datacenter": datacenter, "NodeName": node.name, "NodeID": "", "Revision": "", "Server": false, "Version": version},
@@ -132,7 +133,8 @@ fn brief(check: &CheckState) -> (&str, CheckStatus) {
 
 pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     check_parameters(&call)?;
-    let (agent, id) = (&call.agent, &call.path[0]);
+    let agent = &call.agent;
+    let id = &call.path[0];
     let (service, id) = match agent.local.deregister(id).await? {
         Some(OwnInstance { service, id }) => (service, id),
         // The caller means its own instance, and not the one with the same ID on another machine.

@@ -136,7 +136,9 @@ async fn read(
     service: Option<&str>,
     render: impl FnOnce(&mut List, View) -> Bytes,
 ) -> Result<Response> {
-    let (read, agent, catalog) = (Read::of(call)?, &call.agent, &call.agent.catalog);
+    let read = Read::of(call)?;
+    let agent = &call.agent;
+    let catalog = &call.agent.catalog;
     let view = View { datacenter: &agent.settings.datacenter, has_details: call.caller.may(Need::Find) };
     let mut age = catalog.age(service).await?;
     // It lives until the index was read, which would otherwise change for a service without instances.

@@ -36,7 +36,8 @@ const NO_REASON: &str =
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     check_parameters(&call)?;
-    let (local, view) = (&call.agent.local, view(&call));
+    let local = &call.agent.local;
+    let view = view(&call);
     let own = with_maintenance(&call, local.instances(None).collect()).await?;
     let of_node = local.reported_node_checks();
     let checks = of_node.iter().map(|check| view.node_check(&local.node.name, Check::of(check)));
@@ -91,8 +92,8 @@ fn health(
     }
     let view = view(call);
     let entry = |one| {
-        let (status, checks) =
-            (aggregate(std::slice::from_ref(one)).1, view.all_checks(one).collect::<Vec<_>>());
+        let status = aggregate(std::slice::from_ref(one)).1;
+        let checks = view.all_checks(one).collect::<Vec<_>>();
         json!({"AggregatedStatus": status, "Service": view.service(one), "Checks": checks})
     };
     json(&body(own.iter().map(entry).collect())).with_status(code)
@@ -118,7 +119,8 @@ pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
 /// As in Consul, an unknown ID is no error, and the check of a maintenance can be removed too.
 pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     check_parameters(&call)?;
-    let (agent, id) = (&call.agent, &call.path[0]);
+    let agent = &call.agent;
+    let id = &call.path[0];
     if let Some(changed) = agent.local.remove_check(id).await? {
         return Ok(when_visible(agent, changed).await);
     }

@@ -98,7 +98,8 @@ fn operation(call: &Call, verb: Verb) -> Result<Operation> {
 }
 
 async fn apply(call: &Call, operation: Operation) -> Result<Response> {
-    let (agent, operations) = (&call.agent, [operation]);
+    let agent = &call.agent;
+    let operations = [operation];
     sets::protect(agent, &operations).await?;
     if let [Operation { verb: Verb::Set, .. }] = operations {
         let [operation] = operations;

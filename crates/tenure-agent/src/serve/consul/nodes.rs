@@ -125,7 +125,9 @@ async fn read(
     scope: Scope,
     render: impl FnOnce(&[CatalogNode], View) -> Value,
 ) -> Result<Response> {
-    let (read, agent, catalog) = (Read::of(call)?, &call.agent, &call.agent.catalog);
+    let read = Read::of(call)?;
+    let agent = &call.agent;
+    let catalog = &call.agent.catalog;
     // During an outage, the last copy still serves.
     let is_known = || !agent.nodes.list.borrow().is_empty();
     if !(is_known() && agent.leader_poll.failure().is_some()) {
@@ -141,7 +143,8 @@ async fn read(
         read.wait(agent, &mut subscription.index).await?;
     }
     let age = catalog.age(None).await?;
-    let (list, agents) = (catalog.list(), agent.nodes.list.borrow());
+    let list = catalog.list();
+    let agents = agent.nodes.list.borrow();
     let wanted = call.path.first().map(|name| name.to_lowercase());
     let key = |name: &str| {
         Some(name.to_lowercase()).filter(|key| wanted.as_ref().is_none_or(|wanted| key == wanted))
@@ -157,7 +160,8 @@ async fn read(
         places.extend(key(&node.name).map(|key| (key, place)));
     }
     for instance in list.checked_instances() {
-        let (name, address) = (view::node(instance), &*instance.record.address);
+        let name = view::node(instance);
+        let address = &*instance.record.address;
         let Some(key) = key(name) else { continue };
         places
             .entry(key)

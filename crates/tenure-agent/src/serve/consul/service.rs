@@ -22,7 +22,9 @@ struct Hashed<'a> {
 }
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
-    let (read, agent, id) = (Read::of(&call)?, &call.agent, &call.path[0]);
+    let read = Read::of(&call)?;
+    let agent = &call.agent;
+    let id = &call.path[0];
     let mut changes = agent.local.check_changes.subscribe();
     loop {
         let (instance, _) = agent.local.instance(id).ok_or_else(|| unknown_service(id))?;

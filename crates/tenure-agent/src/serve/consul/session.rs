@@ -33,7 +33,8 @@ const AGENT_CHECK: &str = "serfHealth";
 pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let mut terms = terms(Fields::new(call.object(BODY_BYTES_MAX).await?))?;
-    let (agent, lifespan) = (&call.agent, lifespan(&terms.ttl)?);
+    let agent = &call.agent;
+    let lifespan = lifespan(&terms.ttl)?;
     if terms.node.is_empty() {
         terms.node.clone_from(&agent.local.node.name);
     }
@@ -168,7 +169,9 @@ pub(in crate::serve) async fn of_node(call: Call) -> Result<Response> {
 
 /// The index is a revision at which the answer was valid, as for a list of keys.
 async fn read(call: &Call, id: Option<SessionId>, node: Option<&str>) -> Result<Response> {
-    let (read, agent, range) = (Read::of(call)?, &call.agent, Session::range(id));
+    let read = Read::of(call)?;
+    let agent = &call.agent;
+    let range = Session::range(id);
     let query = async {
         let mut index = read.revision();
         if let Some(seen) = index {

@@ -45,7 +45,8 @@ async fn repeat<'a, F: Future<Output = Result<Infallible>>>(
 async fn watch_checks(agent: &Context) -> Result<Infallible> {
     let prefix = keys::checked_sessions(&agent.local.node.name);
     let copy = agent.client.cache(prefix.clone()).open().await?;
-    let (mut checks, mut node_checks) = (agent.local.check_changes.subscribe(), agent.local.node_checks());
+    let mut checks = agent.local.check_changes.subscribe();
+    let mut node_checks = agent.local.node_checks();
     loop {
         let sessions = copy.list(&prefix).await?;
         let mut failed = BTreeMap::<_, Vec<_>>::new();
@@ -74,7 +75,8 @@ async fn watch_checks(agent: &Context) -> Result<Infallible> {
 /// Ends the sessions of nodes that have left, and cleans up lock delays. Only the first node in the list does this, so that the work
 /// does not grow with the number of agents.
 async fn sweep(agent: &Context) -> Result<Infallible> {
-    let (mut list, mut timer) = (agent.nodes.list.subscribe(), interval(SWEEP_EVERY));
+    let mut list = agent.nodes.list.subscribe();
+    let mut timer = interval(SWEEP_EVERY);
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut own = agent.nodes.subscribe_to_own();
     // The leases of the nodes at the last sweep, if this node has done it.

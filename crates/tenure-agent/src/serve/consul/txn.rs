@@ -56,7 +56,8 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
         let text = format!("Transaction contains too many operations ({} > {OPERATIONS_MAX})", objects.len());
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
-    let (mut operations, mut mistakes) = (Vec::new(), Vec::new());
+    let mut operations = Vec::new();
+    let mut mistakes = Vec::new();
     for (place, object) in objects.into_iter().enumerate() {
         match operation(object).map_err(|problem| unreadable(format!("operation {place}: {problem}")))? {
             Ok(operation) => operations.push(operation),
@@ -94,8 +95,9 @@ fn operation(object: Map<String, Value>) -> Result<Result<Operation, String>> {
     check_key(&key)?;
     let value = BASE64_STANDARD.decode(fields.or_default::<String>("Value")?.replace(['\r', '\n'], ""));
     let value = value.map_err(|error| fields.invalid("Value", format!("is not base64: {error}")))?.into();
-    let (flags, index, session) =
-        (fields.or_default("Flags")?, fields.or_default("Index")?, fields.or_default("Session")?);
+    let flags = fields.or_default("Flags")?;
+    let index = fields.or_default("Index")?;
+    let session = fields.or_default("Session")?;
     check_tenancy(&mut fields)?;
     fields.finish()?;
     Ok(match VERBS.iter().find(|(name, _)| *name == verb) {

@@ -142,7 +142,8 @@ impl<'a> View<'a> {
     }
 
     pub(super) fn service(self, instance: &'a Instance) -> Service<'a> {
-        let (record, details) = (&instance.record, details(instance));
+        let record = &instance.record;
+        let details = details(instance);
         let meta = record.meta.iter().filter(|(key, _)| self.has_details && *key != DETAILS);
         Service {
             id: details.id.map_or(Cow::Borrowed(split_id(&instance.id).0), Cow::Owned),
@@ -197,7 +198,8 @@ impl<'a> View<'a> {
             false => (CheckStatus::Critical, "The lease is not renewed"),
             true => (CheckStatus::Passing, "The lease is renewed"),
         };
-        let (id, name) = ("serfHealth".into(), "Serf Health Status".into());
+        let id = "serfHealth".into();
+        let name = "Serf Health Status".into();
         let check = instance::Check { id, name, kind: "", notes: "", status, output, is_of_node: true };
         Check { output, ..self.node_check(node, check) }
     }

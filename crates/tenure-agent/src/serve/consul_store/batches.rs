@@ -117,7 +117,8 @@ impl Batches {
     }
 
     fn next(&self) -> Option<Vec<Job>> {
-        let (mut waiting, mut jobs) = (self.waiting(), Vec::<Job>::new());
+        let mut waiting = self.waiting();
+        let mut jobs = Vec::<Job>::new();
         while jobs.len() < GROUP_LEN_MAX
             && let Some(job) = waiting.as_mut()?.pop_front()
         {
@@ -136,7 +137,8 @@ impl Batches {
     }
 
     fn send_alone(&self, Job { operations, reply, .. }: Job) {
-        let (client, txn) = (self.client.clone(), txn(operations));
+        let client = self.client.clone();
+        let txn = txn(operations);
         tokio::spawn(async move { drop(reply.send(client.txn(txn).await.map_err(Problem::from))) });
     }
 

@@ -66,7 +66,8 @@ impl Store {
     /// If the cluster does not know when a session has ended, its full delay starts now. If it has not ended, the key was deleted with
     /// its prefix, and has no delay.
     pub(super) async fn start_delays(&self, records: &[&KeyValue]) -> Result<()> {
-        let (live, ended) = (&self.leases(records, false).await?, &self.leases(records, true).await?);
+        let live = &self.leases(records, false).await?;
+        let ended = &self.leases(records, true).await?;
         let start = async |record: &&KeyValue| {
             let Delay { lease, delay_ms } = Delay::decode(record);
             let delay_ms = if live.contains_key(&lease) { 0 } else { delay_ms };

@@ -48,7 +48,8 @@ impl Entry {
         let mut records = records.into_iter().peekable();
         std::iter::from_fn(move || {
             let (value, key) = records.find_map(|record| Some((record, name(&record.key)?)))?;
-            let (mut meta, mut session) = (Meta::default(), None);
+            let mut meta = Meta::default();
+            let mut session = None;
             let suffix = |record: &'a KeyValue| record.key.strip_prefix(&value.key[..]);
             while let Some(record) =
                 records.next_if(|next| suffix(next).is_some_and(|rest| rest.starts_with(b"\0")))

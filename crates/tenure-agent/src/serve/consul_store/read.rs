@@ -89,7 +89,8 @@ impl Store {
 
     /// Its cost does not depend on the size of the folders.
     async fn folders(&self, selection: Selection<'_>, get: impl Fn(KeyRange) -> Get) -> Result<Found> {
-        let (mut range, mut found) = (selection.range(), Found::default());
+        let mut range = selection.range();
+        let mut found = Found::default();
         loop {
             let page =
                 self.list(get(range.clone()).keys_only().limit(PAGE_LEN).revision(found.revision)).await?;

@@ -71,6 +71,7 @@ fn size(record: &KeyValue) -> usize {
 
 /// A clone would keep the whole response in memory.
 fn copy(record: &KeyValue) -> KeyValue {
-    let (key, value) = (Bytes::copy_from_slice(&record.key), Bytes::copy_from_slice(&record.value));
+    let key = Bytes::copy_from_slice(&record.key);
+    let value = Bytes::copy_from_slice(&record.value);
     KeyValue { key, value, ..*record }
 }

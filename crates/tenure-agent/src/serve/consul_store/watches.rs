@@ -123,7 +123,8 @@ impl Watches {
     }
 
     fn start(&self, range: &KeyRange) -> watch::Sender<State> {
-        let (mut table, name) = (self.table(), (range.key.clone(), range.range_end.clone()));
+        let mut table = self.table();
+        let name = (range.key.clone(), range.range_end.clone());
         if let Some(watched) = table.watched.get_mut(&name)
             && !matches!(*watched.state.borrow(), State::Interrupted | State::Failed(_))
         {
@@ -134,8 +135,11 @@ impl Watches {
         if table.started_count > STARTED_MAX {
             table.clean(|_| false);
         }
-        let (state, mut task) = (watch::Sender::new(State::Starting), JoinSet::new());
-        let (client, watch, sender) = (self.client.clone(), Watch::new(range.clone()), state.clone());
+        let state = watch::Sender::new(State::Starting);
+        let mut task = JoinSet::new();
+        let client = self.client.clone();
+        let watch = Watch::new(range.clone());
+        let sender = state.clone();
         task.spawn(async move {
             let end = follow(&client, watch, &sender).await;
             sender.send_replace(end.map_or_else(State::Failed, |()| State::Interrupted));

@@ -242,7 +242,8 @@ fn writes(plan: &Plan) -> Vec<RequestOp> {
 
 /// The parts of a tree between the entries of these keys, which must be in order. A transaction must not delete a key that it writes.
 fn gaps<'a>(prefix: &str, written: impl Iterator<Item = &'a str>) -> Vec<KeyRange> {
-    let (KeyRange { key: mut start, range_end }, mut gaps) = (keys::tree(prefix), Vec::new());
+    let KeyRange { key: mut start, range_end } = keys::tree(prefix);
+    let mut gaps = Vec::new();
     for entry in written.filter(|key| key.starts_with(prefix)).map(keys::entry) {
         gaps.push(KeyRange::between(start, entry.key));
         start = entry.range_end;

@@ -158,8 +158,10 @@ impl Catalog {
             );
             return Err(Problem::too_many(text));
         }
-        let ((sender, sync_status), mut task) = (watch::channel(None), JoinSet::new());
-        let (catalog, name) = (Arc::clone(self), service.to_owned());
+        let (sender, sync_status) = watch::channel(None);
+        let mut task = JoinSet::new();
+        let catalog = Arc::clone(self);
+        let name = service.to_owned();
         task.spawn(async move {
             let problem = catalog.follow(Some(&name), &sender).await;
             sender.send_replace(Some(Err(problem)));

@@ -103,8 +103,10 @@ impl Sets {
 
 impl Followed {
     fn start(mut reader: Reader, any: watch::Sender<i64>) -> Followed {
-        let (mut task, mut old) = (JoinSet::new(), reader.latest());
-        let ((sender, index), latest) = (watch::channel(old.changed_at), reader.subscribe());
+        let mut task = JoinSet::new();
+        let mut old = reader.latest();
+        let (sender, index) = watch::channel(old.changed_at);
+        let latest = reader.subscribe();
         task.spawn(async move {
             loop {
                 reader.changed().await;

@@ -45,7 +45,8 @@ pub(super) async fn answer(zone: &Zone, bytes: Vec<u8>, transport: Transport) ->
     let code = match accept(&request) {
         Err(code) => code,
         Ok((query, domain)) => {
-            let (kind, count_max) = (query.query_type, request.record_count_max());
+            let kind = query.query_type;
+            let count_max = request.record_count_max();
             let mut search =
                 Search { zone, kind, count_max, domain, aliases: Vec::new(), response: &mut response };
             let code = search.run(&query.name).await;
@@ -179,7 +180,9 @@ impl Search<'_> {
 
     /// The SRV records. The addresses of their targets become additional records.
     async fn services(&mut self, targets: &Targets) -> Vec<RData> {
-        let (mut records, mut seen, mut hosts) = (Vec::new(), HashSet::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut seen = HashSet::new();
+        let mut hosts = Vec::new();
         for Endpoint { host, port, weight } in sample(&targets.endpoints, self.count_max) {
             let is_new = seen.insert(host);
             let name = match host {
@@ -225,7 +228,9 @@ impl Search<'_> {
         wait_max: Duration,
     ) -> Vec<(usize, Vec<IpAddr>)> {
         let mut names: Vec<_> = hosts.iter().copied().cloned().enumerate().collect();
-        let (mut resolved, mut lookups, mut room) = (Vec::new(), Vec::new(), self.count_max);
+        let mut resolved = Vec::new();
+        let mut lookups = Vec::new();
+        let mut room = self.count_max;
         let mut next = 0;
         while let Some((place, name)) = names.get(next).cloned() {
             next += 1;

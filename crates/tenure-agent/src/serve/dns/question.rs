@@ -94,7 +94,8 @@ impl Question {
 /// In the order of their precedence. Names of services and tags can contain dots, and can begin with `_`.
 pub(super) fn readings(name: &str) -> Vec<Reading<'_>> {
     let for_srv = name.rsplit_once('.').and_then(|(service, tag)| {
-        let (service, tag) = (service.strip_prefix('_')?, tag.strip_prefix('_')?);
+        let service = service.strip_prefix('_')?;
+        let tag = tag.strip_prefix('_')?;
         Some(Reading { service, tag: (tag != "tcp").then_some(tag), is_for_srv: true })
     });
     let tagged = name.match_indices('.').map(|(at, _)| (&name[at + 1..], Some(&name[..at])));

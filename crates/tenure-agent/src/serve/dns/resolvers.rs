@@ -37,7 +37,8 @@ pub(super) struct Resolvers {
 
 impl Resolvers {
     pub(super) fn new(addresses: &[SocketAddr]) -> Resolvers {
-        let (servers, permits) = (addresses.iter().map(resolver).collect(), Semaphore::new(LOOKUPS_MAX));
+        let servers = addresses.iter().map(resolver).collect();
+        let permits = Semaphore::new(LOOKUPS_MAX);
         Resolvers { servers, permits: Arc::new(permits), running: Mutex::default() }
     }
 
@@ -83,8 +84,11 @@ fn resolver(address: &SocketAddr) -> TokioResolver {
     let config = ResolverConfig::from_name_servers(vec![server]);
     let mut builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
     let options = builder.options_mut();
-    (options.use_hosts_file, options.cache_size) = (ResolveHosts::Never, RESULTS_MAX);
-    (options.positive_min_ttl, options.positive_max_ttl) = (Some(REUSE_MIN), Some(REUSE_MAX));
-    (options.negative_min_ttl, options.negative_max_ttl) = (Some(REUSE_MIN), Some(REUSE_MAX));
+    options.use_hosts_file = ResolveHosts::Never;
+    options.cache_size = RESULTS_MAX;
+    options.positive_min_ttl = Some(REUSE_MIN);
+    options.positive_max_ttl = Some(REUSE_MAX);
+    options.negative_min_ttl = Some(REUSE_MIN);
+    options.negative_max_ttl = Some(REUSE_MAX);
     builder.build().expect("only TLS can fail")
 }

@@ -45,7 +45,9 @@ impl Targets {
     }
 
     pub(super) fn of_instances<'a>(instances: impl Iterator<Item = &'a Instance>) -> Targets {
-        let (mut targets, mut hosts, mut endpoints) = (Targets::default(), HashSet::new(), HashSet::new());
+        let mut targets = Targets::default();
+        let mut hosts = HashSet::new();
+        let mut endpoints = HashSet::new();
         for instance in instances {
             let Some(host) = Host::parse(&instance.record.address) else { continue };
             let port = instance.record.port.unwrap_or(0);

@@ -100,7 +100,8 @@ impl Zone {
 
     /// The node of an agent or of an instance. The health of a node does not matter.
     async fn node(&self, name: &str) -> Found {
-        let (own, agents) = (&self.agent.local.node, &self.agent.nodes);
+        let own = &self.agent.local.node;
+        let agents = &self.agent.nodes;
         if own.name.eq_ignore_ascii_case(name) {
             return Found::host(Host::parse(&own.address));
         }
@@ -162,8 +163,8 @@ impl Derived {
     /// `None` if the service has no instances.
     fn select(&mut self, list: &List, &Reading { service, tag, .. }: &Reading<'_>) -> Option<Selection> {
         list.of_service(service).next()?;
-        let (key, index) =
-            ((service.to_owned(), tag.map(str::to_owned)), list.index(&Scope::service(service)));
+        let key = (service.to_owned(), tag.map(str::to_owned));
+        let index = list.index(&Scope::service(service));
         if let Some(selection) = self.selections.get(&key).filter(|selection| selection.index == index) {
             return Some(selection.clone());
         }
@@ -200,7 +201,8 @@ impl Derived {
     fn nodes(&mut self, list: &List, agents: &[Node]) -> &HashMap<String, Option<Host>> {
         let index = list.index(&Scope::Everything);
         if self.nodes.0 != index {
-            let (mut nodes, mut seen) = (HashMap::new(), HashSet::new());
+            let mut nodes = HashMap::new();
+            let mut seen = HashSet::new();
             let of_agents = agents.iter().map(|agent| (agent.name.as_str(), agent.address.as_str()));
             let of_instances = list.instances().map(|instance| {
                 let address = instance.record.address.as_str();
@@ -243,8 +245,8 @@ mod tests {
             maintenance: None,
             record,
         };
-        let (list, mut derived) =
-            (List::of(vec![Change { instance, is_removed: false, checks: None }]), Derived::default());
+        let list = List::of(vec![Change { instance, is_removed: false, checks: None }]);
+        let mut derived = Derived::default();
         let mut select = |tag: Option<&str>| {
             derived
                 .select(&list, &Reading { service: "web", tag, is_for_srv: false })

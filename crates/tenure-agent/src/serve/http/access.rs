@@ -183,7 +183,8 @@ mod tests {
         for origin in ["http://localhost:3000", "https://other.example", "null"] {
             assert!(!passes(Need::Nothing, &[host, ("origin", origin)]), "{origin}");
         }
-        let (cross, link) = (("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"));
+        let cross = ("sec-fetch-site", "cross-site");
+        let link = ("sec-fetch-mode", "navigate");
         assert!(passes(Need::Nothing, &[host, cross, link]));
         assert!(!passes(Need::Nothing, &[host, cross]) && !passes(Need::Read, &[host, cross, link]));
     }

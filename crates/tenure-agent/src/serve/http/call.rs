@@ -71,7 +71,8 @@ impl Call {
             return Err(too_large());
         }
         let read = async {
-            let (mut bytes, mut memory) = (Vec::new(), self.agent.reserve_body(0)?);
+            let mut bytes = Vec::new();
+            let mut memory = self.agent.reserve_body(0)?;
             while let Some(frame) = self.body.frame().await {
                 let frame =
                     frame.map_err(|error| Problem::invalid(format!("cannot read the body: {error}")))?;

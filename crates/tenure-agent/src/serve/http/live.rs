@@ -68,7 +68,8 @@ where
         let timing = HeaderValue::try_from(timing).expect("it is visible ASCII");
         return Ok(first.response().with("server-timing", timing));
     }
-    let (first, agent) = (first.event(), Arc::clone(&call.agent));
+    let first = first.event();
+    let agent = Arc::clone(&call.agent);
     let read = move || read(Arc::clone(&agent)).map_ok(|document| document.event());
     events::respond(call, stream::iter([Ok(first.clone())]).chain(changes(first, read)))
 }

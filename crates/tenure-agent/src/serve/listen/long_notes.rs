@@ -74,7 +74,8 @@ impl ParserState {
 
     /// Returns what replaces the bytes, or `None` if they stay as they are.
     fn rewrite(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let (mut read, mut kept) = (0, Vec::new());
+        let mut read = 0;
+        let mut kept = Vec::new();
         while read < bytes.len() && *self != ParserState::Elsewhere {
             self.pass(bytes[read], &mut kept);
             read += 1;
@@ -157,7 +158,8 @@ mod tests {
         };
         for (path, len) in [("agent/check/fail/a", PARAMETER_BYTES_MAX), ("kv/a", 30_000)] {
             for chunk_len in [1, 7, 8192, 100_000] {
-                let (mut state, mut kept) = (ParserState::Start(0), Vec::new());
+                let mut state = ParserState::Start(0);
+                let mut kept = Vec::new();
                 for chunk in request(path, 30_000).into_bytes().chunks(chunk_len) {
                     kept.extend(state.rewrite(chunk).unwrap_or_else(|| chunk.to_vec()));
                 }

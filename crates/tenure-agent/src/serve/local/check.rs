@@ -129,9 +129,14 @@ pub(super) fn separate(object: Map<String, Value>, origin: Origin) -> Result<(Op
 /// `name` is the field of `outer` that had the value. The ID is empty if it has none.
 pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> Result<Defined> {
     let invalid = |why: String| outer.invalid(name, why);
-    let (json, mut tls) = (raw(&value), owner.node.check_tls.clone());
-    let (mut id, mut title, mut notes) = (None, String::new(), String::new());
-    let (mut first_level, mut refusal, mut ignored) = (None, None, Vec::new());
+    let json = raw(&value);
+    let mut tls = owner.node.check_tls.clone();
+    let mut id = None;
+    let mut title = String::new();
+    let mut notes = String::new();
+    let mut first_level = None;
+    let mut refusal = None;
+    let mut ignored = Vec::new();
     let mut connection = Connection::default();
     let spec: CheckSpec = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
@@ -139,7 +144,8 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
             let mut fields = outer.inner(name, value)?;
             let spec = spec(&mut fields, invalid)?;
             id = fields.text("CheckID")?.or(fields.text("ID")?);
-            (title, notes) = (description(&mut fields, "Name"), description(&mut fields, "Notes"));
+            title = description(&mut fields, "Name");
+            notes = description(&mut fields, "Notes");
             first_level = fields.level("Status")?;
             let warn_after = fields.take("FailuresBeforeWarning").and_then(|count| count.as_u64());
             if warn_after.is_some_and(|count| (1..spec.schedule.fail.into()).contains(&count)) {
@@ -179,7 +185,9 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
         }
         Action::Command(_) | Action::Report => {}
     }
-    let (id, origin, spec) = (id.unwrap_or_default(), owner.origin, spec.tls(tls));
+    let id = id.unwrap_or_default();
+    let origin = owner.origin;
+    let spec = spec.tls(tls);
     Ok(Defined { id, origin, json, name: title, notes, spec, first_level, refusal, ignored, connection })
 }
 
@@ -230,8 +238,9 @@ fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Chec
     kinds.extend(script.map(CheckSpec::command));
     let mut duration = |name| duration(fields, name);
     kinds.extend(duration("TTL")?.map(CheckSpec::reports));
-    let (interval, timeout, drop_after) =
-        (duration("Interval")?, duration("Timeout")?, duration("DeregisterCriticalServiceAfter")?);
+    let interval = duration("Interval")?;
+    let timeout = duration("Timeout")?;
+    let drop_after = duration("DeregisterCriticalServiceAfter")?;
     let Ok([mut spec]) = <[CheckSpec; 1]>::try_from(kinds) else { return Err(invalid(KINDS.to_owned())) };
     let fail = fields.or_default::<u32>("FailuresBeforeCritical")?.max(1);
     let pass = fields.or_default::<u32>("SuccessBeforePassing")?.max(1);

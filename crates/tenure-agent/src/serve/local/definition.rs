@@ -181,10 +181,11 @@ impl Definition {
             grace: node.grace,
             ..Service::new(&self.instance.service, address)
         };
-        let (mut specs, mut outcomes) = (Vec::new(), Vec::new());
+        let mut specs = Vec::new();
+        let mut outcomes = Vec::new();
         for check in &self.checks {
-            let (mut spec, Earlier { outcome, reported_at }) =
-                (check.spec.clone(), Earlier::of(check, progress));
+            let mut spec = check.spec.clone();
+            let Earlier { outcome, reported_at } = Earlier::of(check, progress);
             if spec.waits_for_reports() {
                 spec.schedule.report_age = reported_at.map_or(Duration::MAX, |at| at.elapsed());
             }
@@ -251,8 +252,8 @@ fn record(fields: &mut Fields, origin: Origin, node: &Node, id: Option<&String>)
     if id.is_some() || !details.addresses.is_empty() || details.weights.is_some() {
         meta.insert(DETAILS.to_owned(), serde_json::to_string(&details).expect("all keys are texts"));
     }
-    let (port, tags) =
-        (port.filter(|port| *port != 0), tags.into_iter().map(Option::unwrap_or_default).collect());
+    let port = port.filter(|port| *port != 0);
+    let tags = tags.into_iter().map(Option::unwrap_or_default).collect();
     Ok(Record { address, port, tags, meta, health: Health::Critical, output: String::new() })
 }
 
@@ -304,7 +305,8 @@ fn checks(fields: &mut Fields, source: &Source, id: &str, owner: Owner) -> Resul
     if given.len() > CHECKS_MAX {
         return Err(too_many(fields));
     }
-    let (mut checks, is_single) = (Vec::new(), given.len() == 1);
+    let mut checks = Vec::new();
+    let is_single = given.len() == 1;
     for (number, (name, value)) in (1..).zip(given) {
         let mut check = check::read(fields, &name, value, &owner)?;
         if check.id.is_empty() {

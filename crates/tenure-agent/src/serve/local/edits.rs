@@ -27,8 +27,8 @@ impl Local {
     /// Adds a check to an instance or to the node, or replaces one.
     pub(in crate::serve) async fn add_check(self: &Arc<Self>, object: Map<String, Value>) -> Result<Changed> {
         let (service_id, added) = check::separate(object, Origin::Http)?;
-        let (key, id) =
-            (service_id.as_ref().map_or(NODE.to_owned(), |id| self.node.key(id)), added.id.clone());
+        let key = service_id.as_ref().map_or(NODE.to_owned(), |id| self.node.key(id));
+        let id = added.id.clone();
         let _guard = self.lock_id(&key).await;
         // Clients look for Consul's words.
         let unknown =

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn an_id_is_stored_once_and_found_after_a_torn_line() {
         let path = tempfile::tempdir().unwrap();
-        let (dir, file) = (StateDir::open(path.path()).unwrap(), path.path().join(place("web").0));
+        let dir = StateDir::open(path.path()).unwrap();
+        let file = path.path().join(place("web").0);
         fs::write(&file, "\n0123").unwrap();
         (0..2).for_each(|_| FormerIds::default().insert(&dir, "web"));
         assert_eq!(fs::read(file).unwrap().len(), 5 + 17);
@@ -68,7 +69,8 @@ mod tests {
     #[test]
     fn an_id_that_cannot_be_written_stays_in_memory() {
         let path = tempfile::tempdir().unwrap();
-        let (dir, former) = (StateDir::open(path.path()).unwrap(), FormerIds::default());
+        let dir = StateDir::open(path.path()).unwrap();
+        let former = FormerIds::default();
         fs::remove_dir(path.path().join("former")).unwrap();
         former.insert(&dir, "web");
         assert_eq!(former.contains(&dir, "web"), Ok(true));

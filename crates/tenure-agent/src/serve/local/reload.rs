@@ -113,7 +113,8 @@ impl Local {
     /// What has not changed is left alone, and so is what requests have added.
     async fn declare_one(self: &Arc<Self>, key: &str, source: &Source) -> Result<()> {
         let _guard = self.lock_id(key).await;
-        let (mut source, current) = (source.clone(), self.current(key));
+        let mut source = source.clone();
+        let current = self.current(key);
         let is_same = match &current {
             Some((old, _)) => old.source.declares_the_same(&source),
             None => key == NODE && source.edits.added.is_empty(),

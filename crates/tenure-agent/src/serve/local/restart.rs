@@ -26,7 +26,9 @@ impl Local {
     /// Resumes the saved instances, and adds those of the files.
     pub(in crate::serve) async fn start(self: &Arc<Self>) -> Result<(), StartError> {
         let declared = self.read_files()?;
-        let (mut leases, mut has_node_expired, mut has_any_expired) = (Vec::new(), false, false);
+        let mut leases = Vec::new();
+        let mut has_node_expired = false;
+        let mut has_any_expired = false;
         // Until then, the cluster has listed the instances with their saved results anyway.
         let is_recent = saved::downtime(&self.dir).is_some_and(|time| time < self.node.ttl);
         // The node comes first, because its checks count for the instances.
@@ -68,7 +70,9 @@ impl Local {
         for check in definition.checks.iter_mut().filter(|check| !check.spec.waits_for_reports()) {
             check.first_level = None;
         }
-        let (key, lease, is_current) = (&*definition.key, saved.lease.map(LeaseId), saved.edits.is_some());
+        let key = &*definition.key;
+        let lease = saved.lease.map(LeaseId);
+        let is_current = saved.edits.is_some();
         let mut progress = saved.progress(&self.dir, key);
         // Older agents do not note when they run, and an upgrade must not interrupt their instances.
         let is_outdated = is_current && !is_recent && forget_passes(&definition, &mut progress);
@@ -79,7 +83,8 @@ impl Local {
         let outcomes = entry.outcomes();
         entry.lease = lease;
         if is_current && !is_outdated {
-            (entry.saved_outcomes, entry.has_unsaved_reports) = (Some(outcomes.clone().into()), false);
+            entry.saved_outcomes = Some(outcomes.clone().into());
+            entry.has_unsaved_reports = false;
         }
         drop(table);
         self.run(

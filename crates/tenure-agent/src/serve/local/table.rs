@@ -94,9 +94,11 @@ impl Table {
 
     /// Returns the entry that it replaces.
     pub(super) fn insert(&mut self, new: &Definition, progress: &Progress) -> Option<Box<Entry>> {
-        let (old, key) = (self.remove(&new.key), &*new.key);
+        let old = self.remove(&new.key);
+        let key = &*new.key;
         self.checks.extend(new.checks.iter().map(|check| (check.id.as_str().into(), key.into())));
-        let (mut checks, mut outcomes) = (Vec::new(), Vec::new());
+        let mut checks = Vec::new();
+        let mut outcomes = Vec::new();
         for check in &new.checks {
             let Earlier { outcome, reported_at } = Earlier::of(check, progress);
             let has_ttl = check.spec.waits_for_reports();

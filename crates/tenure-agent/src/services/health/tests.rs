@@ -63,7 +63,8 @@ struct Running {
 impl Running {
     /// Each check has the results of its [`Script`], unless it waits for reports.
     fn start(checks: &[(CheckSpec, &'static str)], earlier: &[Option<Outcome>]) -> Running {
-        let (runs, is_stopping) = (Timeline::new(), watch::Sender::new(false));
+        let runs = Timeline::new();
+        let is_stopping = watch::Sender::new(false);
         let reports: Vec<_> = checks.iter().map(|_| watch::Sender::new(None)).collect();
         let checks = checks.iter().map(|(spec, results)| {
             let probe = Probe::Scripted(Script { results, runs: runs.clone() });
@@ -121,7 +122,8 @@ async fn a_check_that_is_taken_over_keeps_its_running_probe_and_its_count() {
         Running::start(&[(probed().every(SECOND), "?")], &[Some(Outcome::new(Level::Passing, ""))]);
     for second in 1..=18 {
         running.runs.advance_to(second * 1000 + 1).await;
-        let (same, kept) = (vec![(probed().schedule, None)], [Some(Arc::clone(&running.checks.tasks[0]))]);
+        let same = vec![(probed().schedule, None)];
+        let kept = [Some(Arc::clone(&running.checks.tasks[0]))];
         running.checks = Checks::start(same, &[], &kept, &running.reports, running.is_stopping.subscribe());
         assert!(second > 15 || running.checks.verdict().phase == Passing);
     }

@@ -31,7 +31,8 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
     let _input = child.stdin.take();
     let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
     let mut group = Group { id, is_supervised };
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
     let mut output = Vec::new();
     let mut errors = Vec::new();
     let status = {

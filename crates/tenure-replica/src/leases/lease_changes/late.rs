@@ -27,7 +27,8 @@ impl LateLeases {
         if row.terms.details().grace.is_zero() {
             return false;
         }
-        let (id, at) = (row.terms.id, look_at(row, clock));
+        let id = row.terms.id;
+        let at = look_at(row, clock);
         let is_early_enough = self.known.get(&id).is_some_and(|known| *known <= at);
         !is_early_enough && self.put(id, at) == Some(NEVER)
     }

@@ -97,7 +97,8 @@ fn range_op() -> impl Strategy<Value = Op> {
     (key_range(), revision, -1..5_i64, target, order, rare(), rare(), bound(), bound()).prop_map(
         |(range, revision, limit, target, order, keys_only, count_only, mod_min, create_max)| {
             let sort = Sort { target, order };
-            let (mod_max, create_min) = (0, 0);
+            let mod_max = 0;
+            let create_min = 0;
             Op::Range(Range {
                 range,
                 revision,

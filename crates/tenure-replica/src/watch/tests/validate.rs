@@ -77,7 +77,8 @@ pub(super) fn bookmarkable(watch: &History, log: &[Event]) -> Verdict {
     for seen in &watch.seen {
         match seen {
             Seen::Events { header, events, .. } => {
-                let (first, end) = (events[0].record.at.main, events[events.len() - 1].record.at.main);
+                let first = events[0].record.at.main;
+                let end = events[events.len() - 1].record.at.main;
                 if first <= noted {
                     return Err(format!("broke Bookmarkable: {first} after a note of {noted}"));
                 }
@@ -189,7 +190,8 @@ mod tests {
                     events.push(event.clone())
                 }
                 _ => {
-                    let (header, events) = (revision, vec![event.clone()]);
+                    let header = revision;
+                    let events = vec![event.clone()];
                     watch.seen.push(Seen::Events { header, events, compacted: Revision(-1) });
                 }
             }

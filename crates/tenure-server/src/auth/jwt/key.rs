@@ -107,7 +107,8 @@ pub(super) fn read(config: &JwtConfig) -> anyhow::Result<(&'static str, Key)> {
         (Some(public_path), Some(path)) => {
             let (public, private) = read_private(path)?;
             if read_public(public_path)? != public {
-                let (public, private) = (public_path.display(), path.display());
+                let public = public_path.display();
+                let private = path.display();
                 return Err(anyhow!("--{PUBLIC} {public} and priv-key {private} do not belong together"));
             }
             (public, Some(private))

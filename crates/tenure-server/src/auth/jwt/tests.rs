@@ -33,7 +33,8 @@ impl Files {
 }
 
 fn config(method: &str, private_key: Option<PathBuf>, public_key: Option<PathBuf>) -> JwtConfig {
-    let (sign_method, ttl) = (method.to_owned(), Duration::from_secs(60));
+    let sign_method = method.to_owned();
+    let ttl = Duration::from_secs(60);
     JwtConfig { sign_method, public_key, private_key, ttl }
 }
 

@@ -50,7 +50,8 @@ impl Handle {
     where
         F: Future<Output = Answered<Vec<Renewed>>>,
     {
-        let (mut permitted, mut refused) = (ids.to_vec(), BTreeSet::new());
+        let mut permitted = ids.to_vec();
+        let mut refused = BTreeSet::new();
         let (header, renewed) = loop {
             match renew(permitted).await {
                 Err(Failure::Refused(Refusal::PermissionDenied | Refusal::UserEmpty)) => {}

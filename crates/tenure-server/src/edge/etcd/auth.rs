@@ -174,7 +174,8 @@ impl auth_server::Auth for Auth {
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
         let name = request.into_inner().name;
         let (header, user) = self.ctx.handle.user(name).await.map_err(errors::failure)?;
-        let (header, roles) = (Some(self.ctx.header(header)), user.roles.into_iter().collect());
+        let header = Some(self.ctx.header(header));
+        let roles = user.roles.into_iter().collect();
         Ok(Response::new(pb::AuthUserGetResponse { header, roles }))
     }
 
@@ -244,7 +245,8 @@ impl auth_server::Auth for Auth {
         let (header, role) = self.ctx.handle.role(name).await.map_err(errors::failure)?;
         let perm = if is_root {
             // Whatever it was granted.
-            let (key, range_end) = (Bytes::new(), Bytes::from_static(&[0]));
+            let key = Bytes::new();
+            let range_end = Bytes::from_static(&[0]);
             vec![authpb::Permission { perm_type: authpb::permission::Type::Readwrite.into(), key, range_end }]
         } else {
             let mut perm: Vec<_> = role.permissions.into_iter().map(to_proto::permission).collect();

@@ -58,7 +58,8 @@ pub(super) async fn renew_during<T>(handle: &Handle, id: LeaseId, wait: impl Fut
 /// Failures are ignored: the lock is released already, and the lease expires.
 pub(super) async fn end(handle: &Handle, claim: &[u8]) {
     let Some(id) = lease_of(claim) else { return };
-    let (ids, holder) = (vec![id], HOLDER.to_owned());
+    let ids = vec![id];
+    let holder = HOLDER.to_owned();
     let query = LeaseQuery { ids, holder, is_brief: true, limit: 1, ..LeaseQuery::default() };
     // This member has applied the deletion, so it need not ask the others.
     if let Ok((_, page)) = handle.lease_table(query, Consistency::Serializable).await

@@ -67,7 +67,8 @@ impl cluster_server::Cluster for Cluster {
         let peer_urls = peer_urls(&request.peer_ur_ls)?;
         // As on etcd, the ID depends on the URLs. The random salt makes it differ from the IDs of earlier members with the same URLs.
         let id = config::member_id(&peer_urls, &rand::random::<[u8; 16]>());
-        let (is_learner, learners_max) = (request.is_learner, self.ctx.limits.max_learners);
+        let is_learner = request.is_learner;
+        let learners_max = self.ctx.limits.max_learners;
         let (header, members) =
             self.change(&caller, MemberChange::Add { id, peer_urls, is_learner, learners_max }).await?;
         let added = members.iter().find(|member| member.id == id).cloned();

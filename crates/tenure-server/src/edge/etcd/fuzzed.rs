@@ -81,7 +81,8 @@ pub fn ask(method: u8, message: Bytes, txn_ops_max: usize) -> Option<Asked> {
                 Action::Activate => AlarmAction::Activate,
                 Action::Deactivate => AlarmAction::Deactivate,
             };
-            let (member, alarm) = (MemberId(request.member_id), from_proto::alarm(request.alarm)?);
+            let member = MemberId(request.member_id);
+            let alarm = from_proto::alarm(request.alarm)?;
             Asked::Write(Write::Alarm { action, member, alarm })
         }
         _ => {

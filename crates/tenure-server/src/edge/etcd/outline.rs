@@ -189,7 +189,9 @@ pub(super) struct Fields {
 
 impl Fields {
     pub(super) fn of(record: &Record, shown: Shown) -> Fields {
-        let (create_revision, mod_revision, version) = (record.create.0, record.at.main.0, record.version);
+        let create_revision = record.create.0;
+        let mod_revision = record.at.main.0;
+        let version = record.version;
         let lease = if shown == Shown::KeyOnly { 0 } else { record.lease.0 };
         Fields {
             key_len: record.key.len(),

@@ -64,7 +64,8 @@ impl Pieces {
 
     /// The response to a unary request. It waits for the first piece, so that a short message is sent with the headers.
     pub(super) async fn into_response<M: Default>(mut self) -> Result<Response<M>, Status> {
-        let (len, first) = (self.bytes_left - PREFIX_BYTES, self.next().await?);
+        let len = self.bytes_left - PREFIX_BYTES;
+        let first = self.next().await?;
         Ok(large::in_pieces(len, stream::iter([Ok(first)]).chain(self.into_stream())))
     }
 
@@ -129,7 +130,9 @@ impl Pieces {
             piece.extend_from_slice(value);
             return fields.after_value(piece);
         }
-        let (key, mut before, mut after) = (record.key.clone(), Vec::new(), Vec::new());
+        let key = record.key.clone();
+        let mut before = Vec::new();
+        let mut after = Vec::new();
         fields.before_value(&mut before);
         fields.after_value(&mut after);
         self.ahead.push_front(Part::Bytes(after.into()));
@@ -151,7 +154,8 @@ impl Pieces {
             return Ok(value);
         }
         // Before waiting for memory, or calls would wait for each other.
-        (*fetched, self.lent) = (None, None);
+        *fetched = None;
+        self.lent = None;
         let wanted = self.evicted_from(record);
         let (records, held) = self.values.fetch(wanted).await?;
         let value = records[0].value.inline().clone();
@@ -164,7 +168,8 @@ impl Pieces {
     fn evicted_from(&mut self, first: &Arc<Record>) -> Vec<Arc<Record>> {
         let missing_count = FETCH_PARTS_MAX.saturating_sub(self.ahead.len());
         self.ahead.extend(self.rest.grow(0).take(missing_count));
-        let (mut records, mut bytes) = (vec![Arc::clone(first)], first.value.len());
+        let mut records = vec![Arc::clone(first)];
+        let mut bytes = first.value.len();
         for part in &self.ahead {
             match part {
                 _ if bytes >= FETCH_BYTES => break,

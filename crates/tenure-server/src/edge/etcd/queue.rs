@@ -95,7 +95,8 @@ impl Claim {
     async fn enter(ctx: Context, resource: Bytes, lease: LeaseId, value: Bytes) -> Result<Claim, Status> {
         let is_own = lease.is_none();
         let lease = if is_own { call_lease::grant(&ctx.handle).await.map_err(failed)? } else { lease };
-        let (key, queue) = (claim_key(&resource, lease), queue_of(&resource));
+        let key = claim_key(&resource, lease);
+        let queue = queue_of(&resource);
         // Two keys show whether this one is alone.
         let first_two = Op::Range(Range { limit: 2, keys_only: true, ..Range::plain(queue.clone()) });
         let txn = Txn {

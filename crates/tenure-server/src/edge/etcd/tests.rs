@@ -115,7 +115,8 @@ async fn a_transaction_nested_beyond_the_decoder_has_too_many_operations() {
 async fn what_is_invalid_never_reaches_the_loop() {
     let fake = Fake::unreachable();
     let channel = fake.serve().await;
-    let (mut kv, mut lease) = (KvClient::new(channel.clone()), LeaseClient::new(channel));
+    let mut kv = KvClient::new(channel.clone());
+    let mut lease = LeaseClient::new(channel);
     let empty = "etcdserver: key is not provided";
     check(kv.range(pb::RangeRequest::default()).await, Code::InvalidArgument, empty);
     check(kv.put(pb::PutRequest::default()).await, Code::InvalidArgument, empty);
@@ -235,7 +236,8 @@ async fn an_open_lease_id_is_drawn_until_it_is_free() {
         let Input::Write { write: Write::Grant(terms), .. } = input else {
             panic!("only grants, not {input:?}")
         };
-        let (id, ttl) = (terms.id, terms.ttl);
+        let id = terms.id;
+        let ttl = terms.ttl;
         assert_eq!(*terms, LeaseTerms::new(id, ttl));
         let mut asked = seen.lock().expect("no panic");
         asked.push(id.0);
@@ -659,8 +661,12 @@ async fn alarms_are_listed_raised_and_cleared() {
         assert_eq!(answer.header, at(9));
         answer.alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm)).collect::<Vec<_>>()
     };
-    let (get, activate, deactivate) = (0, 1, 2);
-    let (none, no_space, corrupt) = (0, 1, 2);
+    let get = 0;
+    let activate = 1;
+    let deactivate = 2;
+    let none = 0;
+    let no_space = 1;
+    let corrupt = 2;
     assert_eq!(ask(get, 0, none).await, [(5, no_space), (6, corrupt)]);
     assert_eq!(ask(get, 0, no_space).await, [(5, no_space)]);
     assert_eq!(ask(get, 0, corrupt).await, [(6, corrupt)]);

@@ -180,7 +180,8 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
         use pb::watch_request::RequestUnion;
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
-                let (may_fragment, create) = (create.fragment, watch_create(create));
+                let may_fragment = create.fragment;
+                let create = watch_create(create);
                 self.asked.push_back((create.range.clone(), may_fragment));
                 self.asks.send(WatchInput::Create(create));
             }

@@ -105,7 +105,8 @@ async fn every_large_response_has_an_encoded_body_and_comes_whole() {
     let writing = txn(pb::request_op::Request::RequestDeleteRange(delete.clone()));
     let left = pb::LeaseTimeToLiveRequest { id: 1, keys: true };
 
-    let (kv, lease) = (Kv::new(fake.ctx.clone()), Lease::new(fake.ctx.clone()));
+    let kv = Kv::new(fake.ctx.clone());
+    let lease = Lease::new(fake.ctx.clone());
     assert!(encoded(kv.range(Request::new(range.clone())).await));
     assert!(encoded(kv.delete_range(Request::new(delete.clone())).await));
     assert!(encoded(kv.txn(Request::new(reading.clone())).await));

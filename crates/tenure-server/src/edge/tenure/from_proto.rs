@@ -203,7 +203,8 @@ pub(super) fn keep_alive(request: pb::KeepAliveRequest) -> Result<Renewals, Stat
 pub(super) fn revoke(request: pb::RevokeRequest) -> Result<Revocation, Status> {
     let pb::RevokeRequest { ids, reason, release, secret } = request;
     check_text("reason", &reason).map_err(invalid)?;
-    let (ids, secret) = (lease_ids(ids)?, Secret::of(secret).map_err(invalid)?);
+    let ids = lease_ids(ids)?;
+    let secret = Secret::of(secret).map_err(invalid)?;
     let renewal_ids =
         || secret.iter().flat_map(|secret| ids.iter().map(|id| secret.renewal_id(*id))).collect();
     Ok(Revocation { release: release.then(renewal_ids), ids, reason })

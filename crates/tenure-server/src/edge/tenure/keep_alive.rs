@@ -48,7 +48,9 @@ pub(super) fn responses(
     let renew = move |request: Result<pb::KeepAliveRequest, Status>| {
         let checked = request.and_then(from_proto::keep_alive);
         let paced = checked.map(|asked| (lock(&pacer).batch(1, note(&mut renewing, &asked)), asked));
-        let (ctx, pacer, caller) = (Arc::clone(&ctx), Arc::clone(&pacer), renewing.caller().cloned());
+        let ctx = Arc::clone(&ctx);
+        let pacer = Arc::clone(&pacer);
+        let caller = renewing.caller().cloned();
         // An old client can miss a refusal only in its first request.
         let old_client = old_client.take().map(|client| (client, Arc::clone(&closed)));
         async move {

@@ -175,7 +175,8 @@ impl Describer {
     /// Converts as much of a page as fits into one response. The caller adds the header and the totals.
     pub(super) fn list(&self, whole: &LeasePage) -> pb::ListResponse {
         let mut leases = self.leases(whole);
-        let (count, mut next) = (fitting_count(&leases), whole.next);
+        let count = fitting_count(&leases);
+        let mut next = whole.next;
         if count < leases.len() {
             leases.truncate(count);
             let ended = whole.ended.iter().map(|lease| lease.number.cast_signed().into());
@@ -294,7 +295,8 @@ impl Describer {
 
     /// Why attempts to renew a lease were refused between its last renewal and its end.
     fn refused(&self, lease: &EndedLease) -> String {
-        let (details, renewed_at) = (lease.terms.details(), lease.renewed_at());
+        let details = lease.terms.details();
+        let renewed_at = lease.renewed_at();
         let denied = |id| {
             let is_cause = |denied: &Denied| {
                 denied.first < lease.ended_at && renewed_at.is_none_or(|renewed| denied.last >= renewed)

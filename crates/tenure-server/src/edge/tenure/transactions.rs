@@ -52,12 +52,14 @@ impl transactions_server::Transactions for Transactions {
         let (metadata, mut extensions, requests) = request.into_parts();
         let dispatcher = extensions.remove().expect("each call of this method gets a dispatcher");
         let (mut head, ()) = http::Request::default().into_parts();
-        (head.uri, head.headers, head.extensions) =
-            (http::Uri::from_static(TXN), metadata.into_headers(), extensions);
+        head.uri = http::Uri::from_static(TXN);
+        head.headers = metadata.into_headers();
+        head.extensions = extensions;
         for name in OF_STREAM {
             head.headers.remove(name);
         }
-        let (ctx, stopped) = (self.ctx.clone(), self.ctx.stopped());
+        let ctx = self.ctx.clone();
+        let stopped = self.ctx.stopped();
         let running = Box::new(Running { ctx, stopped, dispatcher, head, requests, response: None });
         let data =
             stream::try_unfold(running, async |mut running| Ok(Some((running.next().await?, running))));
@@ -123,7 +125,8 @@ fn watch_of(change: pb::KeyChange) -> Result<(WatchCreate, Duration), Status> {
             "tenure: wait_for needs a key, a positive revision, and a timeout_ms from 1 to {WAIT_MS_MAX}"
         )));
     }
-    let (range, start) = (KeyRange::One(key), revision.saturating_add(1));
+    let range = KeyRange::One(key);
+    let start = revision.saturating_add(1);
     let watch = WatchCreate { id: 0, range, start, puts: true, deletes: true, prev: false, progress: false };
     Ok((watch, Duration::from_millis(timeout_ms.into())))
 }

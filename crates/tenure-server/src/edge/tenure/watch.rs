@@ -100,13 +100,15 @@ impl Watch {
             let mut leases = Describer::new(&self.ctx, clock).leases(&page);
             // Without IDs, the query would return all leases.
             if !live.is_empty() {
-                let (limit, ids) = (live.len(), live.into_iter().collect());
+                let limit = live.len();
+                let ids = live.into_iter().collect();
                 let key_prefix = self.key_prefix.clone();
                 let query = LeaseQuery { ids, key_prefix, passed, limit, ..LeaseQuery::default() };
                 leases.extend(read(&self.ctx, query).await?);
             }
             if is_first || is_lost || !leases.is_empty() {
-                let (header, position) = (Some(self.ctx.header(header)), cursor.ended);
+                let header = Some(self.ctx.header(header));
+                let position = cursor.ended;
                 self.split(
                     pb::WatchResponse { header, leases, position, history_lost: is_lost },
                     &page.ended,

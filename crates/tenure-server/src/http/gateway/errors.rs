@@ -25,7 +25,8 @@ pub(super) fn unary(status: &Status) -> Response<RouterBody> {
 
 /// The last line of a stream that fails.
 pub(super) fn line(status: &Status) -> String {
-    let (code, http) = (status.code() as i32, http_status(status.code()));
+    let code = status.code() as i32;
+    let http = http_status(status.code());
     let error = json!({
         "code": code,
         "grpc_code": code,

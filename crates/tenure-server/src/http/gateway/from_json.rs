@@ -49,7 +49,8 @@ impl<'de> Visitor<'de> for Object<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let fields = self.message.fields();
         // A bit for each field and for each oneof.
-        let (mut seen, mut oneofs) = (0_u64, 0_u64);
+        let mut seen = 0_u64;
+        let mut oneofs = 0_u64;
         while let Some(Name(name)) = map.next_key()? {
             let Some(index) = fields.iter().position(|field| field.name == name || field.json_name == name)
             else {

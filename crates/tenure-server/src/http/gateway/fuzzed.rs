@@ -11,7 +11,8 @@ use crate::edge::large::PREFIX_BYTES;
 pub fn json_and_back(path: &str, body: &[u8]) -> Option<String> {
     let route = route(path)?;
     let messages = request::messages(body, route, Revision::NEVER_COMPACTED).ok()?;
-    let (mut rest, mut json) = (&messages[..], Vec::new());
+    let mut rest = &messages[..];
+    let mut json = Vec::new();
     while let Some(prefix) = rest.split_off(..PREFIX_BYTES) {
         let len = (&prefix[1..]).get_u32() as usize;
         to_json::convert(rest.split_off(..len).expect("the message is complete"), route.request, &mut json);

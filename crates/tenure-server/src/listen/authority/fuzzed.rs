@@ -8,7 +8,9 @@ use super::Requests;
 
 /// Returns what the HTTP/2 library reads from a connection that sends `wire`, if it arrives in pieces of `cut` bytes.
 pub fn read(wire: &[u8], cut: usize) -> Vec<u8> {
-    let (mut requests, mut socket, mut all) = (Requests::default(), wire, Vec::new());
+    let mut requests = Requests::default();
+    let mut socket = wire;
+    let mut all = Vec::new();
     let mut piece = vec![0; cut];
     loop {
         let mut buf = ReadBuf::new(&mut piece);

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 /// The lowest limit of the group of this process and of its parents. `read` returns the content of a file.
 pub(super) fn memory_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let (groups, mounts) = (read("/proc/self/cgroup".as_ref())?, read("/proc/self/mountinfo".as_ref())?);
+    let groups = read("/proc/self/cgroup".as_ref())?;
+    let mounts = read("/proc/self/mountinfo".as_ref())?;
     let limits = mounts.lines().filter_map(|mount| {
         let (place, kind) = mount.split_once(" - ")?;
         let controller = match kind.split(' ').collect::<Vec<_>>()[..] {
@@ -18,7 +19,8 @@ pub(super) fn memory_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64
         })?;
         // A container sees only a part of the tree.
         let mut place = place.split(' ').skip(3);
-        let (root, mounted_at) = (unescape(place.next()?), unescape(place.next()?));
+        let root = unescape(place.next()?);
+        let mounted_at = unescape(place.next()?);
         let visible = group.strip_prefix(root).ok()?.ancestors();
         visible.filter_map(|group| limit_in(&mounted_at.join(group), &read)).min()
     });

@@ -23,7 +23,8 @@ const THREE: [Srv; 3] = [
 
 /// `n1.test.` and `alias.test.` have the address 127.0.0.1, and `n2.test.` has 127.0.0.2. Lookups in `broken.` fail.
 fn answer(query: Message, records: &[Srv]) -> Message {
-    let (name, kind) = (query.queries[0].name().clone(), query.queries[0].query_type());
+    let name = query.queries[0].name().clone();
+    let kind = query.queries[0].query_type();
     let text = name.to_lowercase().to_ascii();
     let data: Vec<_> = match (kind, text.as_str()) {
         (RecordType::A, "n1.test." | "alias.test.") => vec![RData::A(Ipv4Addr::new(127, 0, 0, 1).into())],
@@ -114,7 +115,8 @@ async fn the_records_of_both_services_count_if_they_have_the_suffix() {
 #[tokio::test]
 async fn records_that_cannot_form_a_cluster_are_refused_with_the_cause() {
     let with = |record: Srv| [&THREE[..], &[record]].concat();
-    let (own, secured) = ("http://127.0.0.1:2380", "https://n1.test:2380");
+    let own = "http://127.0.0.1:2380";
+    let secured = "https://n1.test:2380";
     for (records, url, flags, why) in [
         (vec![], own, "", "_etcd-server-ssl._tcp.test has no SRV records, and _etcd-server._tcp.test has no"),
         (vec![], own, "--discovery-srv=broken", "the lookup of _etcd-server._tcp.broken failed"),

@@ -64,7 +64,8 @@ pub(in crate::peer) async fn receive(
 
 /// The transfer that this connection belongs to: the current one, or a new one.
 async fn join(roster: &Roster, hello: &pb::Hello) -> Result<Rc<IncomingSnapshot>, String> {
-    let (from, number) = (MemberId(hello.from), (hello.incarnation, hello.snapshot));
+    let from = MemberId(hello.from);
+    let number = (hello.incarnation, hello.snapshot);
     let before = roster.coming.borrow().clone();
     if let Some(before) = before {
         if before.from == from && before.number >= number {
@@ -142,7 +143,8 @@ async fn read(
     mut arrived: BytesMut,
     written: &mut Written,
 ) -> io::Result<()> {
-    let (from, stall_max) = (MemberId(hello.from), roster.me.snapshot_stall_max);
+    let from = MemberId(hello.from);
+    let stall_max = roster.me.snapshot_stall_max;
     let me = roster.me.hello(from, hello.epoch, pb::Purpose::Snapshot);
     let me = pb::Hello { have_bytes: written.bytes, ..me };
     let me = pb::Answer { answer: Some(pb::answer::Answer::Hello(me)) };

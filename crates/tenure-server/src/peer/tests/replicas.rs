@@ -169,7 +169,8 @@ fn three_replicas_elect_forward_and_go_on_without_their_leader() {
         .map(|(listener, id)| Running::start(id, listener, members.clone(), 1))
         .collect();
     let leads = leader(&running);
-    let (one, other) = ((leads + 1) % 3, (leads + 2) % 3);
+    let one = (leads + 1) % 3;
+    let other = (leads + 2) % 3;
     put(&running[one], "forwarded");
     assert!(sees(&running[other], "forwarded") && sees(&running[leads], "forwarded"));
 

@@ -197,7 +197,8 @@ fn a_slow_link_is_not_taken_for_a_stalled_one() {
     frame::put(&mut framed, &[]);
     for number in 1.. {
         let (mut raw, _) = calls(&node, 2, number, number);
-        let (began, mut longest) = (Instant::now(), Duration::ZERO);
+        let began = Instant::now();
+        let mut longest = Duration::ZERO;
         let mut wrote = began;
         for bytes in framed.chunks(framed.len().div_ceil(50)) {
             thread::sleep(STALL_MAX / 25);

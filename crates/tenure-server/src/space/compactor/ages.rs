@@ -66,8 +66,10 @@ mod tests {
 
     #[test]
     fn restarts_between_samples_delete_history_neither_early_nor_late() {
-        let (span, every) = (Duration::from_secs(100), Duration::from_secs(10));
-        let (mut ages, mut compacted) = (Ages::default(), Revision(-1));
+        let span = Duration::from_secs(100);
+        let every = Duration::from_secs(10);
+        let mut ages = Ages::default();
+        let mut compacted = Revision(-1);
         // One revision and one restart in each second.
         for second in 1..1000 {
             ages = Ages::decode(&ages.encode()).expect("its own text");
@@ -84,7 +86,8 @@ mod tests {
 
     #[test]
     fn a_compaction_that_failed_stays_due() {
-        let (span, mut ages) = (Duration::from_secs(10), Ages::default());
+        let span = Duration::from_secs(10);
+        let mut ages = Ages::default();
         for second in [0, 10, 20] {
             ages.sample(Duration::from_secs(second), span, Revision(7), Revision(-1));
         }

@@ -66,7 +66,8 @@ impl Peaks {
         };
         let mut highest = self.past.range(..first).map(|(_, peak)| *peak).max().unwrap_or(0);
         let rates = (first..self.past.len()).map(|at| {
-            let ((start, _), (end, peak)) = (self.past[at - 1], self.past[at]);
+            let (start, _) = self.past[at - 1];
+            let (end, peak) = self.past[at];
             let rise = peak.saturating_sub(highest);
             highest += rise;
             rise as f64 / (end - start).as_secs_f64()
@@ -87,14 +88,16 @@ mod tests {
     /// The lowest and the highest estimate during these seconds, in bytes per second. `size` is sampled from second 0 on.
     fn rates(during: Range<u64>, size: impl Fn(u64) -> u64) -> (u64, u64) {
         let mut growth = Growth::default();
-        let (mut lowest, mut highest) = (u64::MAX, 0);
+        let mut lowest = u64::MAX;
+        let mut highest = 0;
         for second in (0..during.end).step_by(5) {
             growth.add(Duration::from_secs(second), size(second));
             if during.contains(&second) {
                 let rate =
                     growth.time_for(1 << 30).map_or(0.0, |time| f64::from(1 << 30) / time.as_secs_f64());
                 let rate = rate.round() as u64;
-                (lowest, highest) = (lowest.min(rate), highest.max(rate));
+                lowest = lowest.min(rate);
+                highest = highest.max(rate);
             }
         }
         (lowest, highest)

@@ -126,7 +126,8 @@ impl Writer {
                 |queue: &mut Queue| queue.lines.is_empty() && !queue.is_closing && self.lost_count == 0;
             let waited = self.shared.changed.wait_while(self.shared.queue(), is_idle);
             let mut queue = waited.unwrap_or_else(PoisonError::into_inner);
-            let (lines, is_closing) = (std::mem::take(&mut queue.lines), queue.is_closing);
+            let lines = std::mem::take(&mut queue.lines);
+            let is_closing = queue.is_closing;
             self.lost_count += std::mem::take(&mut queue.dropped_count);
             drop(queue);
 

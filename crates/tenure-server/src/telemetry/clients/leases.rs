@@ -64,7 +64,8 @@ mod tests {
 
     #[test]
     fn a_lease_counts_for_its_last_client_while_it_exists() {
-        let (new, mut owners) = (NewLeases::default(), LeaseOwners::default());
+        let new = NewLeases::default();
+        let mut owners = LeaseOwners::default();
         let clients: [Owner; 2] = Default::default();
         let counts = || clients.each_ref().map(|client| client.leases.get());
         new.add(&clients[0], [1, 2, 3, 4, 9].map(LeaseId));

@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn a_client_gets_a_burst_of_one_second_and_refusals_cost_nothing() {
         for per_second in [1, 100] {
-            let (rate, bucket) = (Rate::new(per_second).unwrap(), Bucket::default());
+            let rate = Rate::new(per_second).unwrap();
+            let bucket = Bucket::default();
             let admitted =
                 |ms: u64| (0..1000).filter(|_| rate.admits_at(&bucket, ms * 1_000_000)).count() as u32;
             assert_eq!(admitted(0), per_second);

@@ -225,7 +225,8 @@ fn why_not_promoted(why: Failure) -> &'static str {
 }
 
 fn store(out: &mut Exposition, status: &Status) {
-    let (counters, stats) = (&status.counters, &status.stats);
+    let counters = &status.counters;
+    let stats = &status.stats;
     // etcd's alerts compare the first one with the quota. On etcd, it is the file size, to which the quota applies.
     for name in ["etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"] {
         let help = "Logical bytes in the store, which the quota limits.";

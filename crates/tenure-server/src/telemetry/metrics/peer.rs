@@ -211,7 +211,8 @@ impl PeerMetrics {
 
     /// Removes all metrics of a removed member, so that they do not cause alerts.
     pub(crate) fn forget(&self, me: MemberId, other: MemberId) {
-        let (me, other) = (label(me), label(other));
+        let me = label(me);
+        let other = label(other);
         // Fails if there is no such metric, which does not matter.
         let _ = self.known.remove_label_values(&[&me, &other]);
         let _ = self.active.remove_label_values(&[&me, &other]);

@@ -82,7 +82,8 @@ fn every_family_of_etcd_is_there_with_its_type_or_left_out_with_a_reason() {
     let present = types(&scraped);
     for line in ETCD_FAMILIES.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.splitn(4, ' ');
-        let (name, kind) = (words.next().expect("a name"), words.next().expect("a type"));
+        let name = words.next().expect("a name");
+        let kind = words.next().expect("a type");
         match words.next() {
             None => assert_eq!(present.get(name), Some(&kind), "{name}"),
             Some(mark) => {
@@ -159,7 +160,8 @@ fn every_family_is_documented() {
         ("etcd", format!("```\n{}\n```\n", etcd.join("\n"))),
         ("missing", format!("| metric | reason |\n|---|---|\n{left_out}")),
     ] {
-        let (begin, end) = (format!("<!-- begin: {name} -->\n"), format!("<!-- end: {name} -->"));
+        let begin = format!("<!-- begin: {name} -->\n");
+        let end = format!("<!-- end: {name} -->");
         let from = expected.find(&begin).expect("the page marks where its tables begin") + begin.len();
         let to = expected.find(&end).expect("the page marks where its tables end");
         expected.replace_range(from..to, &table);

@@ -45,7 +45,8 @@ impl Admin {
         if self.step == 0 {
             let user = *cx.rng().pick(&USERS);
             let number = cx.world.history.rights.len();
-            let (start, end) = (format!("p{number}/").into(), format!("p{number}0").into());
+            let start = format!("p{number}/").into();
+            let end = format!("p{number}0").into();
             let range = KeyRange::Span { start, end };
             cx.world.history.rights.push(Right {
                 user,
@@ -178,7 +179,8 @@ fn open_watch(cx: &mut Cx<'_>) -> Option<(StreamId, usize)> {
         prev: false,
         progress: false,
     };
-    let (client, sent) = (cx.client, cx.world.h);
+    let client = cx.client;
+    let sent = cx.world.h;
     let watch = Watch { client, create, sent, seen: Vec::new(), resumes: None, keeps_up: true, over: None };
     cx.world.watch(client, watch)
 }

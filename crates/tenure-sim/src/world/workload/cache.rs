@@ -127,7 +127,8 @@ impl Cache {
                 None => (self.give_up(cx, Step::Grant), 0),
             },
             (Step::Describe(renewal), Some(Answer::LeaseTable(page))) if !page.live.is_empty() => {
-                let (lease, sent) = (&page.live[0], cx.clock().at(cx.op(renewal).send));
+                let lease = &page.live[0];
+                let sent = cx.clock().at(cx.op(renewal).send);
                 self.offer =
                     (deadline(sent, lease.usable_until.saturating_sub(page.clock).0), lease.cache_revision.0);
                 self.settle(cx);
@@ -143,7 +144,9 @@ impl Cache {
 
     /// Stops answering from the copy, and drops it.
     fn give_up(&mut self, cx: &mut Cx<'_>, next: Step) -> Step {
-        (self.revision, self.offer, self.until) = (None, (Nanos::ZERO, 0), Nanos::ZERO);
+        self.revision = None;
+        self.offer = (Nanos::ZERO, 0);
+        self.until = Nanos::ZERO;
         self.arrived.clear();
         self.stop_watching(cx);
         self.end_view(cx);

@@ -93,7 +93,10 @@ impl Holder {
             let grant = Write::grant(LeaseId(id), Nanos(ttl));
             return (Some(Ask::Write(grant)), nth);
         };
-        let (id, nth, ttl, child) = (lease.id, lease.nth, lease.ttl, lease.child);
+        let id = lease.id;
+        let nth = lease.nth;
+        let ttl = lease.ttl;
+        let child = lease.child;
         if self.keys_left > 0 {
             self.keys_left -= 1;
             if child.is_none() && cx.rng().chance(200) {
@@ -171,7 +174,9 @@ impl Holder {
         }
         self.waiting = None;
         let Some(lease) = &mut self.lease else { return };
-        let (id, nth, shared) = (lease.id, lease.nth, lease.shared);
+        let id = lease.id;
+        let nth = lease.nth;
+        let shared = lease.shared;
         let refused = matches!(
             cx.op(op).answer,
             Some((_, Err(Failure::Refused(Refusal::LeaseNotFound | Refusal::LeaseExists))))

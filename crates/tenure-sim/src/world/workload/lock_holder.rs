@@ -138,7 +138,8 @@ impl LockHolder {
 
     /// A grant or renewal was answered with this remaining TTL.
     fn rely_on(&mut self, cx: &mut Cx<'_>, op: usize, id: LeaseId, remaining: u64) {
-        let (now, sent) = (cx.now(), cx.clock().at(cx.op(op).send));
+        let now = cx.now();
+        let sent = cx.clock().at(cx.op(op).send);
         // The server may have started the TTL at any moment since the request was sent.
         let since = if self.bugs.has(Bug::DeadlineFromResponse) { now } else { sent };
         let deadline = deadline(since, remaining);
@@ -269,7 +270,8 @@ impl LockHolder {
         };
         match (self.step, answer) {
             (Step::Open, Answer::Applied(Reply::Grant { id, ttl, .. })) => {
-                let (id, ttl) = (*id, ttl.0);
+                let id = *id;
+                let ttl = ttl.0;
                 self.rely_on(cx, op, id, ttl);
                 Step::Enter
             }
@@ -285,7 +287,8 @@ impl LockHolder {
                 Step::Look
             }
             (Step::Look, Answer::Txn(page)) if page.succeeded => {
-                let (at, created) = (page.at.0, self.claim.created);
+                let at = page.at.0;
+                let created = self.claim.created;
                 let ahead = page.ranges[0].records.iter().filter(|claim| claim.create.0 < created);
                 match ahead.max_by_key(|claim| claim.create).map(|claim| claim.key.clone()) {
                     Some(ahead) => self.watch(cx, ahead, at + 1),

@@ -34,8 +34,10 @@ impl Visitor {
             None => {
                 let mut token = [0; 32];
                 token[..8].copy_from_slice(&cx.rng().next().to_be_bytes());
-                let (token, ttl) = (TokenHash(token), Nanos(cx.rng().between(200 * MS, 3 * SEC)));
-                let (renewals, checks) = (cx.rng().below(4), cx.rng().between(1, 5));
+                let token = TokenHash(token);
+                let ttl = Nanos(cx.rng().between(200 * MS, 3 * SEC));
+                let renewals = cx.rng().below(4);
+                let checks = cx.rng().between(1, 5);
                 self.token = Some(Visit { token, ttl, renewals, checks });
                 let user = USERS[0].to_owned();
                 let password = PasswordHash(USERS[0].into());

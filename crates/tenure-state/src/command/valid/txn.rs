@@ -88,7 +88,8 @@ fn written(ops: &[Op]) -> Result<Written<'_>, Flaw> {
     }
     for op in ops {
         let Op::Txn(nested) = op else { continue };
-        let (success, failure) = (written(&nested.success)?, written(&nested.failure)?);
+        let success = written(&nested.success)?;
+        let failure = written(&nested.failure)?;
         all.add_puts(union(success.puts, failure.puts))?;
         all.deletes.add_all(success.deletes);
         all.deletes.add_all(failure.deletes);

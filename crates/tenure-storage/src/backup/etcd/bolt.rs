@@ -117,7 +117,8 @@ impl Meta {
         if (fields.get_u32_le(), fields.get_u32_le()) != (MAGIC, VERSION) {
             return Err("a meta page has an unknown format");
         }
-        let (page_bytes, _flags) = (fields.get_u32_le(), fields.get_u32_le());
+        let page_bytes = fields.get_u32_le();
+        let _flags = fields.get_u32_le();
         let [root, _sequence, _free_list, page_count, transaction] = [(); 5].map(|()| fields.get_u64_le());
         if !page_bytes.is_power_of_two() || page_bytes < 512 {
             return Err("a meta page has an impossible page size");

@@ -156,7 +156,9 @@ fn decode_record(row: &Row) -> Option<(Record, bool)> {
     let stored = KeyValue::decode(row.value.clone()).ok()?;
     let KeyValue { key, create_revision, mod_revision, version, value, lease } = stored;
     if is_tombstone || row.value.is_empty() {
-        let (value, create, lease) = (Value::EMPTY, Revision::ZERO, LeaseId::NONE);
+        let value = Value::EMPTY;
+        let create = Revision::ZERO;
+        let lease = LeaseId::NONE;
         return Some((Record { key, value, create, at, version: 0, lease }, false));
     }
     let create = Revision(create_revision.min(at.main.0).max(1));

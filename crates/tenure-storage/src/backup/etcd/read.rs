@@ -122,7 +122,8 @@ fn warn_of_cluster(database: &Database<'_>, warnings: &mut Vec<String>) -> Resul
     }
     database.for_each_optional(bucket::ALARM, |row| {
         let Ok(alarm) = AlarmMember::decode(row.key) else { return Ok(()) };
-        let (name, member) = (alarm.alarm().as_str_name(), alarm.member_id);
+        let name = alarm.alarm().as_str_name();
+        let member = alarm.member_id;
         let advice =
             if alarm.alarm() == AlarmType::Corrupt { ". The data of that member may be wrong" } else { "" };
         warnings

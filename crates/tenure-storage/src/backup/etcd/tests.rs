@@ -62,10 +62,8 @@ impl Sample {
 
     /// With the values of the rows, which the reader's own state lacks.
     fn state_with_values(&self) -> State {
-        let (mut loader, on_progress) =
-            (State::load(Meta { auth: Default::default(), ..self.state().meta() }), &mut |_| {
-                ControlFlow::Continue(())
-            });
+        let mut loader = State::load(Meta { auth: Default::default(), ..self.state().meta() });
+        let on_progress = &mut |_| ControlFlow::Continue(());
         let keep = |change: &Change| {
             match change {
                 Change::Record(record) => loader.record(record.as_ref().clone()),
@@ -74,7 +72,8 @@ impl Sample {
             }
             Ok(())
         };
-        let (input, records) = (Input::open(&self.path).expect("a file"), backup::records::Records::Load);
+        let input = Input::open(&self.path).expect("a file");
+        let records = backup::records::Records::Load;
         super::read(&input, HashCheck::IfPresent, records, &mut Meter::new(on_progress), keep)
             .expect("it is sound");
         loader.finish().expect("it is sound")

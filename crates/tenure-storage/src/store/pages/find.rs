@@ -79,7 +79,8 @@ impl<'a> Finder<'a> {
 /// The last node whose key is at most `key`, or else the first one. `None` if the page is damaged.
 fn last_up_to(page: &Page, key: &[u8]) -> Option<Node> {
     let node = |index| page.node(page.place_of(index));
-    let (mut low, mut high) = (0, page.node_count.checked_sub(1)?);
+    let mut low = 0;
+    let mut high = page.node_count.checked_sub(1)?;
     while low < high {
         let middle = (low + high).div_ceil(2);
         if page.key(&node(middle)?) <= key { low = middle } else { high = middle - 1 }

@@ -120,7 +120,8 @@ fn params(name: &str, hosts: Vec<String>, valid_for: Duration) -> Result<Certifi
     // By default, it depends on the key, so a CRL could not tell a renewed certificate from the old one.
     params.serial_number = Some(SerialNumber::from_slice(&rand::random::<[u8; 16]>()));
     let now = OffsetDateTime::now_utc();
-    (params.not_before, params.not_after) = (now - BACKDATED_BY, now + valid_for);
+    params.not_before = now - BACKDATED_BY;
+    params.not_after = now + valid_for;
     Ok(params)
 }
 

@@ -20,7 +20,8 @@ pub struct Member<'a> {
 pub fn members(args: &CertInit) -> Result<Vec<Member<'_>>, Failure> {
     let mut members: Vec<Member<'_>> = Vec::new();
     for member in &args.members {
-        let (name, host) = (&member.name, &member.hosts[0]);
+        let name = &member.name;
+        let host = &member.hosts[0];
         let neighbours = members.iter().filter(|other| other.host == host);
         let offset = neighbours.clone().count() * PORT_STEP;
         let mut taken: Vec<u16> = neighbours.flat_map(|other| [other.client_port, other.peer_port]).collect();

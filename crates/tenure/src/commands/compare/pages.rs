@@ -129,7 +129,8 @@ mod tests {
 
     /// Reads sorted keys as from etcd, where each of them stands for `weight` keys. Returns them, and how many keys etcd would visit.
     fn read(keys: &[Vec<u8>], prefix: &[u8], limit: usize, weight: i64) -> (Vec<Vec<u8>>, usize) {
-        let (mut read, mut visited) = (Vec::new(), 0);
+        let mut read = Vec::new();
+        let mut visited = 0;
         let mut next = Some(Cursor::new(&Bytes::copy_from_slice(prefix)));
         while let Some(cursor) = next {
             let KeyRange { key, range_end } = cursor.range();

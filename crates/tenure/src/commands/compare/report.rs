@@ -159,7 +159,8 @@ impl Report<'_> {
 
     fn print_summary(&mut self, [a, b]: &[Summary; 2], scope: &str) -> Result<()> {
         for (kind, count) in self.counts.iter().filter(|(_, count)| !self.lists_all && **count > LISTED_MAX) {
-            let (more, word) = (count - LISTED_MAX, kind.word());
+            let more = count - LISTED_MAX;
+            let word = kind.word();
             self.out.line(&format!("{more} more of the {word}s differ; --all lists them"))?;
         }
         let outcome = self.outcome();

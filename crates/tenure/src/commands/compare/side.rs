@@ -107,7 +107,8 @@ impl Side {
     }
 
     async fn users(&self, names: Vec<String>) -> Result<Users, ClientError> {
-        let (mut users, mut roles) = (BTreeMap::new(), BTreeMap::new());
+        let mut users = BTreeMap::new();
+        let mut roles = BTreeMap::new();
         for name in names {
             let user = self.client.user_get(&name).await?;
             users.insert(name, Names::from_iter(user.roles));

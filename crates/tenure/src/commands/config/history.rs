@@ -20,7 +20,8 @@ pub async fn expired(set: &ConfigSet, out: &mut Out) -> Result<()> {
     match out.format() {
         Format::Table => {
             let row = |one: &Expired| {
-                let (item, by) = (shown(one.item.as_bytes()), shown(one.by.as_bytes()));
+                let item = shown(one.item.as_bytes());
+                let by = shown(one.by.as_bytes());
                 vec![item, date(one.set_at_unix_ms), date(one.expired_at_unix_ms), one.lease.to_string(), by]
             };
             out.table(
@@ -115,7 +116,8 @@ pub async fn show_diff(client: &Client, args: cli::ConfigDiff, out: &mut Out) ->
 
 /// The warning is on standard error, because scripts take each row of the history for a version.
 fn warn_of(set: &ConfigSet, edit: &DirectEdit) {
-    let (name, version) = (set.name(), edit.after_version);
+    let name = set.name();
+    let version = edit.after_version;
     let what = match edit.items {
         Ok(Some(_)) => format!("edited directly after version {version}, and this edit is in effect"),
         Ok(None) => format!("deleted directly after version {version}"),

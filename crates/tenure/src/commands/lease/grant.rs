@@ -65,7 +65,8 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         rounded_up(ttl.unwrap_or_default());
         return print_seconds(&grant, out);
     };
-    let (id, lease) = (granted.id(), granted.lease.clone());
+    let id = granted.id();
+    let lease = granted.lease.clone();
     let secret = prints_secret.then(|| lease.secret.clone());
     match out.format() {
         Format::Table => {

@@ -43,7 +43,8 @@ const LOSS_REASON_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub async fn keep_alive(client: &Client, args: &cli::KeepAlive, out: &mut Out) -> Result<()> {
-    let (client, ids) = (&lease_secret::holder(client, args.secret.secret.clone()), distinct(&args.ids));
+    let client = &lease_secret::holder(client, args.secret.secret.clone());
+    let ids = distinct(&args.ids);
     if let Some(ttl) = args.ttl
         && let Err(error) = change_ttl(client, &ids, ttl).await
     {
@@ -138,7 +139,8 @@ async fn keep(client: &Client, ids: &[LeaseId], args: &cli::KeepAlive, out: &mut
             && granted.lease.ttl_ms == 0
         {
             show_all(&leases, &[], out)?;
-            let (id, parent) = (granted.id(), LeaseId(granted.lease.parent));
+            let id = granted.id();
+            let parent = LeaseId(granted.lease.parent);
             let text =
                 format!("lease {id} has no TTL and ends with its parent; renew lease {parent} instead");
             return Err(Failure::Usage(text).into());

@@ -53,7 +53,8 @@ pub async fn watch(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result
                 if !is_lost {
                     print::warn(&format!("the list is out of date: {error}; retrying"));
                 }
-                (is_lost, line_count) = (true, 0);
+                is_lost = true;
+                line_count = 0;
                 continue;
             }
             Err(error) => return Err(error.into()),

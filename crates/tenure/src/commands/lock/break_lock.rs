@@ -18,7 +18,8 @@ use crate::{
 
 pub async fn run(client: &Client, args: cli::LockBreak, out: &mut Out) -> Result<()> {
     let cli::LockBreak { name, reason, token, all } = args;
-    let (name, reason) = (Bytes::from(bytes(name)), reason.unwrap_or_default());
+    let name = Bytes::from(bytes(name));
+    let reason = reason.unwrap_or_default();
     let target = token.map_or(if all { Target::All } else { Target::Oldest }, Target::Token);
     let Broken { taken, spared_count, .. } =
         break_lock(client, &name, target, &reason).await.map_err(exit::of_report)?;

@@ -20,7 +20,8 @@ const OUTER_LOCKS: &str = "TENURE_OUTER_LOCKS";
 
 /// The variables for the command that runs under a lock.
 pub fn environment(name: &[u8], lock: &Lock) -> Vec<(&'static str, OsString)> {
-    let (lease, token) = (lock.session().id(), lock.token());
+    let lease = lock.session().id();
+    let token = lock.token();
     let mut outer = inherited();
     outer.retain(|claim| *claim != entry(lease, token));
     let mut variables = vec![

@@ -28,7 +28,8 @@ const PAUSE_PER_WAITER: Duration = Duration::from_millis(50);
 /// Reports each new holder unless `is_quiet`, and when the waiting lease had to queue again.
 pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId, is_quiet: bool) -> Infallible {
     let own_key = claim_key(name, waiter);
-    let (mut seen, mut token) = (None, None);
+    let mut seen = None;
+    let mut token = None;
     let mut queue_len = 0;
     sleep(FIRST_MESSAGE_DELAY).await;
     loop {
@@ -45,8 +46,10 @@ pub async fn report(client: &Client, name: &Bytes, waiter: LeaseId, is_quiet: bo
             && let Ok(queue) = client.lock_queue(name.clone()).await
             && let Some(place) = place(&queue, &own_key)
         {
-            (seen, queue_len) = (Some(first.create_revision), queue.places().len());
-            let (holder, place) = (describe(client, name, &first).await, ordinal(place));
+            seen = Some(first.create_revision);
+            queue_len = queue.places().len();
+            let holder = describe(client, name, &first).await;
+            let place = ordinal(place);
             print::note(&format!("waiting for {}: {holder}; you are {place}", shown(name)));
         }
         sleep(pause(began.elapsed(), queue_len)).await;
@@ -94,7 +97,8 @@ fn present(holder: &Lease) -> String {
     let renewed_ms = holder.ttl_ms.saturating_sub(holder.remaining_ms);
     // The two times come from different clocks.
     let age_ms = age_ms.max(renewed_ms);
-    let (age, renewed) = (rough(age_ms), rough(renewed_ms));
+    let age = rough(age_ms);
+    let renewed = rough(renewed_ms);
     format!("held by {who}, whose lease is {age} old and was renewed {renewed} ago")
 }
 

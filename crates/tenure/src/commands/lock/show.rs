@@ -30,7 +30,8 @@ pub async fn ls(client: &Client, out: &mut Out) -> Result<()> {
                 if lock.holders > 1 {
                     holder += &format!(" and {} more", lock.holders - 1);
                 }
-                let (token, waiting) = (lock.token.to_string(), lock.waiting.to_string());
+                let token = lock.token.to_string();
+                let waiting = lock.waiting.to_string();
                 vec![shown(&lock.name.0), holder, lock.lease.clone(), token, waiting]
             };
             let rows: Vec<_> = locks.iter().map(row).collect();

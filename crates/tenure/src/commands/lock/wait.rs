@@ -155,7 +155,9 @@ impl<'a> Waiter<'a> {
             }
         }
         let session = self.options.clone().open().await?;
-        (self.session, self.last_error, self.retries_outages) = (Some(session.clone()), None, true);
+        self.session = Some(session.clone());
+        self.last_error = None;
+        self.retries_outages = true;
         if self.is_try() {
             return self.request(&session).try_acquire().await;
         }

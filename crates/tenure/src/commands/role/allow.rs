@@ -38,7 +38,8 @@ pub async fn allow(client: &Client, args: RoleAllow, out: &mut Out) -> Result<()
     let entry = |old: &Permission| ((old.key.clone(), old.range_end.clone()), old.perm_type());
     let existing: Permissions = before.perm.iter().map(entry).collect();
 
-    let (mut header, mut granted) = (before.header, Vec::new());
+    let mut header = before.header;
+    let mut granted = Vec::new();
     for (range, needed) in needed {
         let old = existing.get(&range).copied();
         let new = if old.is_none_or(|old| old == needed) { needed } else { Type::Readwrite };

@@ -91,7 +91,8 @@ impl Folder {
     /// The backups of the list, followed by those that a script has saved since. Of these, it returns the last ones that are from one
     /// cluster, and not possibly stale.
     pub fn series(&self, now: Stamp) -> Result<Vec<Stamp>> {
-        let (listed, all) = (self.listed()?, self.stamps()?);
+        let listed = self.listed()?;
+        let all = self.stamps()?;
         let is_new = |stamp: &&Stamp| {
             Some(*stamp) > listed.last() && stamp.0 <= now.0 + AHEAD_SECONDS_MAX && !listed.contains(stamp)
         };

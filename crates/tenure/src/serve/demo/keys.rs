@@ -76,7 +76,8 @@ async fn visit(client: &Client, warehouse: &Session, product: &str) -> Result<()
 
 /// Writes the key only if it is missing, or attached to the warehouse's lease.
 async fn count_stock(client: &Client, warehouse: &Session, product: &str) -> Result<()> {
-    let (name, count) = (format!("stock/{product}"), rand::random_range(20..80).to_string());
+    let name = format!("stock/{product}");
+    let count = rand::random_range(20..80).to_string();
     let put = |key| Put::new(key, count.clone()).lease(warehouse.id());
     let key = format!("{PREFIX}{name}");
     let is_own = Compare::lease(key.clone()).equal(warehouse.id().0);

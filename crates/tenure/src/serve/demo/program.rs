@@ -50,7 +50,8 @@ impl Programs {
     ) -> io::Result<()> {
         // Spreads the programs over the members.
         self.endpoints.rotate_left(1);
-        let (endpoints, running) = (self.endpoints.clone(), self.running.subscribe());
+        let endpoints = self.endpoints.clone();
+        let running = self.running.subscribe();
         let thread = thread::Builder::new().name("demo".to_owned()).spawn(move || {
             if let Err(error) = keep_running(name, &endpoints, running, program) {
                 tracing::warn!("cannot run {name} of the demo: {error}");

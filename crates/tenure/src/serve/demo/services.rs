@@ -87,7 +87,8 @@ async fn run_together(ProgramRun { client, is_first }: ProgramRun) -> Result<Cra
     let services = Services::new(client.clone());
     let mut tasks = JoinSet::new();
     for instance in INSTANCES.into_iter().filter(|instance| instance.behaviour != Behaviour::Crashing) {
-        let (client, services) = (client.clone(), services.clone());
+        let client = client.clone();
+        let services = services.clone();
         tasks.spawn(async move {
             while instance.run(&client, &services, is_first).await.is_err() {
                 sleep(RESTART_PAUSE).await;
@@ -146,8 +147,8 @@ impl Instance {
 
     fn describe(&self, port: u16, is_first: bool) -> Result<Service> {
         let check = if self.tags[0] == "http" { Check::http("/health")? } else { Check::tcp("")? };
-        let (node, zone) =
-            (format!("node-{}", self.node), format!("zone-{}", char::from(b'a' + self.node - 1)));
+        let node = format!("node-{}", self.node);
+        let zone = format!("zone-{}", char::from(b'a' + self.node - 1));
         let meta = [MARK, ("version", self.version), ("node", &node), ("zone", &zone)];
         let every_s = if self.behaviour == Behaviour::Flaky { 4 } else { 20 };
         let ttl_s = match self.behaviour {

@@ -56,7 +56,8 @@ impl Member {
 
     /// Must be called on the main thread, because the child is killed when the calling thread ends.
     pub fn start(&mut self, shared: &Shared, initial_cluster: &str) -> Result<()> {
-        let (client, peer) = (self.client_url().to_string(), url(self.ports.peer).to_string());
+        let client = self.client_url().to_string();
+        let peer = url(self.ports.peer).to_string();
         let file = shared.file(&[
             ("name", self.name.clone()),
             ("data-dir", self.data_dir.display().to_string()),
@@ -104,7 +105,8 @@ impl Member {
             None => process.has_ended().then(|| "has exited".to_owned())?,
         };
         let report = format!("Member {} (process {}) {end}", self.name, process.id);
-        (self.process, self.child) = (None, None);
+        self.process = None;
+        self.child = None;
         Some(format!("{report}\n  To restart it: {}", self.restart_command()))
     }
 

@@ -66,7 +66,9 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
         (false, true) => Selection::Tree(key(&call, true)?),
         (false, false) => Selection::Key(key(&call, false)?),
     };
-    let (read, is_raw, sees_keys) = (Read::of(&call)?, call.query.mark("raw"), call.caller.may(Need::Kv));
+    let read = Read::of(&call)?;
+    let is_raw = call.query.mark("raw");
+    let sees_keys = call.caller.may(Need::Kv);
     if !sees_keys && !selection.path().starts_with(PREFIX) {
         return Err(Problem::forbidden(
             "permission denied: keys outside of configuration sets need the agent's kv or admin token",
@@ -99,7 +101,8 @@ impl Query<'_> {
                 answer => return answer.map_err(retryable),
             }
         }
-        let (mut any, mut own) = (self.agent.sets.any.subscribe(), followed.index.clone());
+        let mut any = self.agent.sets.any.subscribe();
+        let mut own = followed.index.clone();
         own.mark_unchanged();
         let copy = Shown::copy(self.agent, name, followed);
         if self.read.revision() == Some(copy.index) {
@@ -146,7 +149,8 @@ impl Query<'_> {
 
     /// Returns whether the answer may have changed after this revision. If not, another answer has, which the caller may wait for next.
     async fn change(&self, seen: i64) -> Result<bool> {
-        let (watches, mut any) = (&self.agent.consul_store.watches, self.agent.sets.any.subscribe());
+        let watches = &self.agent.consul_store.watches;
+        let mut any = self.agent.sets.any.subscribe();
         let ListedSets { names, source } = self.listed_sets().await?;
         let copies = try_join_all(names.iter().map(|name| self.agent.sets.follow(name))).await?;
         let mut ranges = Vec::from_iter(source.map(|(range, _)| range));
@@ -215,7 +219,8 @@ impl Query<'_> {
                 Ok(ListedSets { names: named.map(|(name, _)| (*name).to_owned()).collect(), source: None })
             }
             listed => {
-                let (listed, start) = (listed?, set_key("").len());
+                let listed = listed?;
+                let start = set_key("").len();
                 let names = listed.kvs.iter().filter_map(|set| str::from_utf8(&set.key[start..]).ok());
                 let names = names.filter(|name| names::check(name).is_ok()).map(str::to_owned).collect();
                 Ok(ListedSets { names, source: Some((range, listed.header.unwrap_or_default().revision)) })

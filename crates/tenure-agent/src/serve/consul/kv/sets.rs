@@ -69,7 +69,8 @@ pub(in crate::serve::consul) async fn protect(agent: &Context, operations: &[Ope
 impl Shown {
     /// A missing set has the index of all sets. Spring then stops waiting for it once any has changed.
     pub(super) fn copy(agent: &Context, name: &str, followed: &Followed) -> Shown {
-        let (index, latest) = (*followed.index.borrow(), followed.latest.borrow());
+        let index = *followed.index.borrow();
+        let latest = followed.latest.borrow();
         let index = if exists(&latest) { index } else { *agent.sets.any.borrow() };
         Shown {
             name: name.to_owned(),

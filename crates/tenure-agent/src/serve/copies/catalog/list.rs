@@ -60,7 +60,8 @@ impl Scope {
 impl List {
     pub(super) fn new() -> List {
         let first = index::next();
-        let (members, everything) = (watch::Sender::new(first), watch::Sender::new(first));
+        let members = watch::Sender::new(first);
+        let everything = watch::Sender::new(first);
         List {
             services: BTreeMap::new(),
             missing_index: first,
@@ -169,7 +170,8 @@ impl List {
             return self.store(listed);
         };
         let mut instance = listed.instance.clone();
-        (instance.record.health, instance.record.output) = (Health::Critical, failed.output.to_string());
+        instance.record.health = Health::Critical;
+        instance.record.output = failed.output.to_string();
         if instance.state == State::Healthy {
             instance.state = State::Critical;
         }
@@ -179,7 +181,8 @@ impl List {
     }
 
     fn store(&mut self, Change { instance, is_removed, checks }: Change) {
-        let (name, index) = (instance.service.to_ascii_lowercase(), index::next());
+        let name = instance.service.to_ascii_lowercase();
+        let index = index::next();
         let listing = self.entry(&name);
         let position = listing.position(&instance.service, &instance.id);
         let has_same_members =

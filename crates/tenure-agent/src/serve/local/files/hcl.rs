@@ -74,7 +74,9 @@ impl<'a> Reader<'a> {
 
     /// What follows an opening quote. `${…}` stays as it is, and can contain quotes and line breaks.
     fn text(&mut self) -> Result<String> {
-        let (mut bytes, mut braces, mut chars) = (Vec::new(), 0, self.rest.chars());
+        let mut bytes = Vec::new();
+        let mut braces = 0;
+        let mut chars = self.rest.chars();
         loop {
             let one = chars.next().filter(|one| *one != '\n' || braces > 0);
             let one = one.ok_or(if braces > 0 {
@@ -114,7 +116,8 @@ impl<'a> Reader<'a> {
         let count = all.iter().position(|line| !marker.is_empty() && line.trim() == marker);
         let count = count.ok_or_else(|| format!("no line ends the text with {marker:?}"))?;
         self.rest = &body[all[..=count].iter().map(|line| line.len()).sum()..];
-        let (lines, last) = (&all[..count], all[count]);
+        let lines = &all[..count];
+        let last = all[count];
         let indent = if first == marker { "" } else { &last[..last.len() - last.trim_start().len()] };
         let unindented: Option<String> = lines.iter().map(|line| line.strip_prefix(indent)).collect();
         Ok(unindented.unwrap_or_else(|| lines.concat()))

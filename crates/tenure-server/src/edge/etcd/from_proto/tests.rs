@@ -279,11 +279,9 @@ fn a_compare_takes_the_operand_of_its_target() {
         assert_eq!(compare.range, KeyRange::One(bytes("k")));
         (compare.result, compare.target)
     };
-    let (always, never, lives) = (
-        (CompareResult::Greater, CompareTarget::Version(-1)),
-        (CompareResult::Less, CompareTarget::Version(-1)),
-        (CompareResult::Greater, CompareTarget::Version(0)),
-    );
+    let always = (CompareResult::Greater, CompareTarget::Version(-1));
+    let never = (CompareResult::Less, CompareTarget::Version(-1));
+    let lives = (CompareResult::Greater, CompareTarget::Version(0));
     let cases = [
         ((0, 0, Some(TargetUnion::Version(5))), (CompareResult::Equal, CompareTarget::Version(5))),
         ((1, 1, Some(TargetUnion::CreateRevision(5))), (CompareResult::Greater, CompareTarget::Create(5))),

@@ -134,11 +134,13 @@ impl Gathered {
         if has_bounds(&self.range) {
             records.retain(|record| is_within_bounds(record, &self.range));
         }
-        let (is_cut_after_sort, needs_values) = (is_cut_after_sort(&self.range), sorts_by_value(&self.range));
+        let is_cut_after_sort = is_cut_after_sort(&self.range);
+        let needs_values = sorts_by_value(&self.range);
         if !is_cut_after_sort {
             call.weight.add(&records, shown(&self.range))?;
         }
-        let (mut bytes, mut shared_bytes) = (records.len() * LISTED_BYTES, 0);
+        let mut bytes = records.len() * LISTED_BYTES;
+        let mut shared_bytes = 0;
         for record in records.iter().filter(|record| needs_values && record.value.evictable_len() > 0) {
             if record.value.is_evicted() {
                 bytes += record.value.len()
@@ -161,7 +163,8 @@ impl Gathered {
                     .iter()
                     .map(|record| LISTED_BYTES + if needs_values { record.value.len() } else { 0 });
                 let freed = self.bytes.saturating_sub(left.sum());
-                (self.bytes, call.bytes) = (self.bytes - freed, call.bytes - freed);
+                self.bytes -= freed;
+                call.bytes -= freed;
             }
             _ => pages.push(records),
         }

@@ -152,7 +152,8 @@ where
 
     /// Ends the stream. Requests without a response do not get one.
     fn end(&mut self, status: &Status) -> Next {
-        (self.batches, self.is_over) = (FuturesOrdered::new(), true);
+        self.batches = FuturesOrdered::new();
+        self.is_over = true;
         let mut trailers = HeaderMap::new();
         status.add_header(&mut trailers)?;
         Poll::Ready(Some(Ok(Frame::trailers(trailers))))

@@ -37,7 +37,8 @@ fn records() -> Vec<Arc<Record>> {
 
 #[tokio::test]
 async fn pieces_have_the_bytes_of_the_whole_response() {
-    let (revision, records) = (Revision(7), records());
+    let revision = Revision(7);
+    let records = records();
     let range = |shown| {
         OpReply::Range(RangeReply { revision, records: records.clone(), count: 9, more: true, shown })
     };
@@ -48,8 +49,8 @@ async fn pieces_have_the_bytes_of_the_whole_response() {
     ];
     let nested = OpReply::Txn(TxnReply { revision, succeeded: false, responses: nested });
     let responses = vec![range(Shown::All), nested, range(Shown::NoValue), range(Shown::KeyOnly)];
-    let (header, reply) =
-        (to_proto::inner_header(revision), TxnReply { revision, succeeded: true, responses });
+    let header = to_proto::inner_header(revision);
+    let reply = TxnReply { revision, succeeded: true, responses };
     let encoded = encode(&Fake::unreachable().ctx, Outline::txn(header, reply.clone())).await;
     assert!(encoded == to_proto::txn(header, reply).encode_to_vec());
 }

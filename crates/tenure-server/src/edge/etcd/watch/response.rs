@@ -58,8 +58,10 @@ impl Events {
         for place in self.places.clone() {
             let next_len = event_len(&self.batch.events[place], self.prev);
             if len > 0 && len + next_len >= len_max {
-                let (places, span) = (place..self.places.end, self.span.start + len..self.span.end);
-                (self.places.end, self.span.end) = (places.start, span.start);
+                let places = place..self.places.end;
+                let span = self.span.start + len..self.span.end;
+                self.places.end = places.start;
+                self.span.end = span.start;
                 return Some(Events { batch: Arc::clone(&self.batch), places, prev: self.prev, span });
             }
             len += next_len;

@@ -245,7 +245,8 @@ async fn events_are_packed_once_and_their_credit_given_back_when_they_are_out() 
     let mut pair = pair();
     let batch = Arc::new(WatchBatch::new(vec![put(3, 5, true)]));
     for id in [1, 2, 1] {
-        let (batch, revision) = (Arc::clone(&batch), Revision(3));
+        let batch = Arc::clone(&batch);
+        let revision = Revision(3);
         pair.tell(WatchOutput::Events { id, revision, batch, prev: true, bytes: 100 });
     }
     let shown = to_event(&put(3, 5, true), true);

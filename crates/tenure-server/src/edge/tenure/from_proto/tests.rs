@@ -148,7 +148,8 @@ fn batches_that_are_too_large_are_refused_as_a_whole() {
     let keys = grants(pb::GrantRequest { leases: vec![half; 2] }, 1, BYTES_MAX);
     check(keys, "tenure: 10002 keys in one request; the maximum is 10000");
 
-    let (ids, text) = (vec![7; 10_001], "tenure: 10001 IDs in one request; the maximum is 10000");
+    let ids = vec![7; 10_001];
+    let text = "tenure: 10001 IDs in one request; the maximum is 10000";
     check(keep_alive(pb::KeepAliveRequest { ids: ids.clone(), ..Default::default() }), text);
     check(revoke(pb::RevokeRequest { ids: ids.clone(), ..Default::default() }), text);
     check(list(pb::ListRequest { ids: ids.clone(), ..pb::ListRequest::default() }), text);

@@ -50,7 +50,9 @@ async fn only_leases_that_got_less_than_they_should_are_listed_in_their_order() 
             Input::Read { read: Read::LeaseTable(query), .. } => {
                 assert_eq!(query.ids, [3, 4, 3].map(LeaseId));
                 let row = LeaseRow::root(LeaseTerms::new(LeaseId(3), Nanos::from_secs(7)), Nanos::ZERO);
-                let (usable_until, claims, keys) = (row.deadline, Vec::new(), Vec::new());
+                let usable_until = row.deadline;
+                let claims = Vec::new();
+                let keys = Vec::new();
                 let live = vec![LeaseInfo {
                     place: 3.into(),
                     row,

@@ -35,7 +35,8 @@ fn terms() -> LeaseTerms {
 
 /// A lease that was granted at 900 s, and whose TTL runs out at `usable_until`.
 fn live(usable_until: Nanos, ahead: usize) -> LeaseInfo {
-    let (base, deadline) = (usable_until, usable_until + secs(30));
+    let base = usable_until;
+    let deadline = usable_until + secs(30);
     LeaseInfo {
         place: 0x2a.into(),
         row: LeaseRow { terms: terms(), deadline, base, granted_at: secs(900), depth: 0 },

@@ -52,7 +52,8 @@ fn telling(changes: Vec<LeaseChanges>, after: u64) -> Fake {
         }
         Input::Read { read: Read::LeaseTable(query), .. } => {
             let info = |id: &LeaseId| {
-                let (claims, keys) = (Vec::new(), Vec::new());
+                let claims = Vec::new();
+                let keys = Vec::new();
                 LeaseInfo {
                     place: id.0.into(),
                     claims_omitted: false,

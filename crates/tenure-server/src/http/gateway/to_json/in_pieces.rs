@@ -61,12 +61,10 @@ impl Converter {
             return Some(0);
         }
         let mut content = wire;
-        let ((number, wire_type), varint) =
-            (decode_key(&mut content).ok()?, decode_varint(&mut content).ok()?);
-        let (head_len, len) = (
-            wire.len() - content.len(),
-            if wire_type == WireType::LengthDelimited { varint as usize } else { 0 },
-        );
+        let (number, wire_type) = decode_key(&mut content).ok()?;
+        let varint = decode_varint(&mut content).ok()?;
+        let head_len = wire.len() - content.len();
+        let len = if wire_type == WireType::LengthDelimited { varint as usize } else { 0 };
         let field = object.message.fields().iter().find(|field| field.number == number).expect(OUR_OWN);
         if len <= WHOLE_BYTES_MAX || !matches!(field.kind, Kind::Message(_) | Kind::Bytes) {
             for one in values(wire.get(..head_len + len)?, field) {
@@ -137,7 +135,8 @@ mod tests {
         let ops = [range.clone(), Default::default(), range]
             .map(|range| pb::ResponseOp { response: Some(Response::ResponseRange(range)) });
         let wire = pb::TxnResponse { header: None, succeeded: true, responses: ops.to_vec() }.encode_to_vec();
-        let (message, mut whole) = (SCHEMA.id(".etcdserverpb.TxnResponse"), Vec::new());
+        let message = SCHEMA.id(".etcdserverpb.TxnResponse");
+        let mut whole = Vec::new();
         super::super::convert(&wire, message, &mut whole);
         for piece_len in [1, 2, 7, 4099, wire.len()] {
             let mut json = Vec::new();

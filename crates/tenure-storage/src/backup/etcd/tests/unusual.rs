@@ -33,7 +33,9 @@ fn read_verified(rows: &[Row]) -> (State, String) {
 
 /// Version 0 is a deletion.
 fn change(key: &'static str, [create, main, version, lease]: [i64; 4]) -> Row {
-    let (create, at, lease) = (Revision(create), RevisionAt { main: Revision(main), sub: 0 }, LeaseId(lease));
+    let create = Revision(create);
+    let at = RevisionAt { main: Revision(main), sub: 0 };
+    let lease = LeaseId(lease);
     let (key, value) =
         history::record_row(Record { key: key.into(), value: "".into(), create, at, version, lease });
     (bucket::KEY, key, value)

@@ -59,7 +59,8 @@ impl ConfigFile {
         let warning = |error| format!("this version is not written to {}: {error}", self.path.display());
         self.bad_version.set(text.as_ref().err().map(warning));
         if let Ok(text) = text {
-            (self.wanted, self.was_current) = (Some(text), false);
+            self.wanted = Some(text);
+            self.was_current = false;
         }
     }
 
@@ -79,7 +80,8 @@ impl ConfigFile {
 
     /// Compares the file with what it should contain.
     pub fn is_outdated(&mut self) -> bool {
-        let (is_current, metadata) = (self.is_current(), self.read_metadata());
+        let is_current = self.is_current();
+        let metadata = self.read_metadata();
         if is_current {
             self.unwritable.set(None);
         } else if self.was_current {

@@ -39,7 +39,8 @@ impl Reload {
     }
 
     pub fn request(&mut self) {
-        (self.due_at, self.retry_pause) = (Some(Instant::now()), RETRY_PAUSE_MIN);
+        self.due_at = Some(Instant::now());
+        self.retry_pause = RETRY_PAUSE_MIN;
         if let Some(marker) = &self.marker {
             // It may exist. If it cannot be created, the next process notices that too.
             let _ = File::create_new(marker);
@@ -61,10 +62,11 @@ impl Reload {
                 }
             }
             Some(why) => {
-                let (program, pause) = (self.command[0].display(), self.retry_pause);
+                let program = self.command[0].display();
+                let pause = self.retry_pause;
                 print::warn(&format!("{program} failed: {why}; retrying in {pause:?}"));
-                (self.due_at, self.retry_pause) =
-                    (Some(Instant::now() + pause), (pause * 2).min(RETRY_PAUSE_MAX));
+                self.due_at = Some(Instant::now() + pause);
+                self.retry_pause = (pause * 2).min(RETRY_PAUSE_MAX);
             }
         }
         Ok(())

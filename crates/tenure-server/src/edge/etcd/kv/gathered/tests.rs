@@ -97,7 +97,8 @@ async fn an_answer_that_is_too_large_is_refused_while_it_is_collected() {
     let mut kv = KvClient::new(fake.serve().await);
     assert_eq!(kv.range(all()).await.expect("it just fits").into_inner().kvs.len(), KEYS);
     kv.txn(txn(&all(), 1)).await.expect("it just fits");
-    let (bytes, bytes_max) = (key_bytes * (KEYS + 1), key_bytes * KEYS);
+    let bytes = key_bytes * (KEYS + 1);
+    let bytes_max = key_bytes * KEYS;
     let refused = kv.txn(txn(&all(), 2)).await.expect_err("it does not fit");
     let text = format!("grpc: trying to send message larger than max ({bytes} vs. {bytes_max})");
     assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, text.as_str()));
