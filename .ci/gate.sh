@@ -65,6 +65,11 @@ stage_clippy() {
 	cargo clippy --locked -p tenure-agent -- -D warnings
 }
 
+# The API docs of the public crates. With the features of workspace-hack, Cargo reuses most dependencies that clippy has checked.
+stage_docs() {
+	RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --lib -p tenure-proto -p tenure-client -p tenure-agent -p workspace-hack
+}
+
 # The tests already include the first seeds and those that failed once. This runs the rest of 132 general seeds, and of 30
 # with locks.
 stage_sim() {

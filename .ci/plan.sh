@@ -29,10 +29,10 @@ run_gate() {
 	# These share the machine's ports and Maven's cache. The console is last, because it only computes, and so fills the end.
 	local shared=(java compat console)
 	if scripts/isolated.sh; then
-		aside run idle:sim | aside run idle:lint idle:clippy idle:deny | aside run "${isolated[@]}" | run "${shared[@]}"
+		aside run idle:sim | aside run idle:lint idle:clippy idle:docs idle:deny | aside run "${isolated[@]}" | run "${shared[@]}"
 		show_aside
 	else
-		run lint clippy deny sim "${shared[@]}" "${isolated[@]}"
+		run lint clippy docs deny sim "${shared[@]}" "${isolated[@]}"
 	fi
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Collects the licences that every copy of the program must include. It needs only bash, cargo and POSIX tools, so that the image's build
-# can run it. The result depends only on Cargo.lock and the platform.
+# Collects the licences that every copy of the program must include. It needs bash, cargo, Python 3 and POSIX tools, which
+# Rust's official image has. The result depends only on Cargo.lock and the platform.
 set -euo pipefail
 export LC_ALL=C
 
@@ -16,19 +16,17 @@ cd "$(dirname "$0")/.."
 linked="$(cargo tree --locked --color never --package tenure --edges normal,no-proc-macro --prefix none --format '{p}')"
 metadata="$(cargo metadata --locked --format-version 1 --filter-platform "$(cargo -vV | sed -n 's/^host: //p')")"
 
-# One line for each linked crate of others: NAME VERSION|LICENCE|AUTHORS|DIRECTORY. Each line of awk's input starts with a package.
-crates="$(printf '%s\n' "$metadata" | awk '{ gsub(/[{]"name":"[^"]*","version":"/, "\n&"); print }' | LINKED="$linked" awk '
-	function field(start, end,    at, rest) {
-		if (!(at = index($0, start))) return ""
-		rest = substr($0, at + length(start))
-		return substr(rest, 1, index(rest, end) - 1)
-	}
-	{
-		name = field("{\"name\":\"", "\""); version = field("\"version\":\"", "\"")
-		if (!index("\n" ENVIRON["LINKED"] "\n", "\n" name " v" version "\n")) next
-		authors = field("\"authors\":[", "],"); gsub(/","/, ", ", authors); gsub(/["|\\]/, "", authors)
-		print name " " version "|" field("\"license\":\"", "\"") "|" authors "|" field("\"manifest_path\":\"", "/Cargo.toml\"")
-	}' | sort)"
+# One line for each linked crate of others: NAME VERSION|LICENCE|AUTHORS|DIRECTORY.
+crates="$(printf '%s\n' "$metadata" | LINKED="$linked" python3 -X utf8 -c '
+import json, os, sys
+
+linked = os.environ["LINKED"].splitlines()
+for crate in json.load(sys.stdin)["packages"]:
+    if "{name} v{version}".format(**crate) in linked:
+        authors = ", ".join(crate["authors"]).replace("|", "")
+        directory = os.path.dirname(crate["manifest_path"])
+        print("{name} {version}".format(**crate), crate["license"] or "", authors, directory, sep="|")
+' | sort)"
 
 # Prints NAME VERSION|FILE|DIRECTORY for each licence file, also of the C libraries in subdirectories.
 files() {
