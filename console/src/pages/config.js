@@ -85,7 +85,7 @@ export function set(view) {
     actions: [showsSecrets && revealButton(), seen && actions(seen, all.data, last)],
     command: `tenure config get ${quoted(name)}`,
     body: [
-      seen && trouble(seen, last),
+      seen && readerProblem(seen, last),
       !seen?.isDamaged &&
         panel(
           t('Items'),
@@ -127,7 +127,7 @@ function actions(seen, all, last) {
 }
 
 /** @param {Seen} seen @param {Version | undefined} last */
-function trouble(seen, last) {
+function readerProblem(seen, last) {
   const key = `/config/${seen.name}`;
   const text = seen.isDamaged
     ? t('The key of this set is not a JSON object, so programs cannot read it. Edit the set, or roll back.')

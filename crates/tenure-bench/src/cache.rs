@@ -21,7 +21,7 @@ const CACHED: &str = "cached";
 const WATCHED: &str = "watched";
 const OTHER: &str = "other";
 
-/// How many keys each family has.
+/// How many keys each family has. A family is a group of keys with a common prefix.
 const KEY_COUNT: u64 = 1000;
 
 /// How many reads are timed at most.
@@ -124,7 +124,7 @@ async fn put(writer: &Client, key: &Bytes, latency: &mut Histogram) -> Result<i6
     Ok(response.header.unwrap_or_default().revision)
 }
 
-/// When each watcher has got one more event.
+/// Waits until each watcher has received one more event, and returns that time.
 async fn last_event(watchers: &mut [Watcher]) -> Result<u64, tenure_client::ClientError> {
     for watcher in watchers {
         while !matches!(watcher.next().await?, Notice::Events { .. }) {}

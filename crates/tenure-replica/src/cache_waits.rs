@@ -64,7 +64,7 @@ pub(crate) struct Awaited {
 #[derive(Default)]
 struct Queue {
     /// In the order of the log.
-    places: VecDeque<Place>,
+    places: VecDeque<WaitingWrite>,
     /// No lease of a cache lasts longer. `None` until a write needs it.
     last_deadline: Option<Nanos>,
     /// No cache with a lease returns anything older than this revision.
@@ -95,7 +95,7 @@ struct Waiting {
     late: Option<LeaseTerms>,
 }
 
-struct Place {
+struct WaitingWrite {
     ticket: Ticket,
     revision: Revision,
     /// When the write was applied, by the monotonic clock and by the lease clock.
@@ -168,7 +168,7 @@ impl CacheWaits {
         let Awaited { prefixes, lease_clock } = awaited;
         self.responses.insert(ticket, Waiting { response, prefix_count: prefixes.len(), late: None });
         for (prefix, revision, last_deadline) in prefixes {
-            self.queues.entry(prefix).or_default().places.push_back(Place {
+            self.queues.entry(prefix).or_default().places.push_back(WaitingWrite {
                 ticket,
                 revision,
                 since: now,
@@ -270,7 +270,7 @@ impl CacheWaits {
         &self,
         state: &State,
         prefix: &[u8],
-        place: &Place,
+        place: &WaitingWrite,
         scan: &mut Scan,
         now: Nanos,
         effort: &mut Effort,
@@ -304,7 +304,7 @@ impl CacheWaits {
     }
 
     /// When a lease has certainly run out that lasts until this reading of the lease clock.
-    fn end_of(&self, place: &Place, until: Nanos, ttl: Nanos) -> Nanos {
+    fn end_of(&self, place: &WaitingWrite, until: Nanos, ttl: Nanos) -> Nanos {
         let left = until.saturating_sub(place.lease_clock).min(ttl);
         let left = if self.bugs.has(Bug::CacheWaitTooShort) { Nanos(left.0 / 2) } else { left };
         place.since + left + Nanos(left.0 / DRIFT_PARTS)
@@ -313,7 +313,7 @@ impl CacheWaits {
     /// Returns the response if it is in no other queue.
     fn leave(
         &mut self,
-        place: &Place,
+        place: &WaitingWrite,
         late: Option<LeaseTerms>,
         now: Nanos,
     ) -> Option<(Response, CacheWait)> {

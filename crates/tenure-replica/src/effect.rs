@@ -72,7 +72,7 @@ pub enum Effect {
         applied: u64,
         hard_state: HardState,
     },
-    /// Delete that snapshot. This member already has its content, or cannot install it now.
+    /// Delete the received snapshot. This member already has its content, or cannot install it now.
     DropSnapshot,
     /// All members of the cluster, including this one. Sent in the first turn and after each change.
     Members(Vec<Member>),
@@ -192,6 +192,7 @@ pub enum Answer {
     Fingerprint(u64),
     Auth(AuthAnswer),
     Barrier,
+    /// A strict cache's report of the revision that it has reached was received.
     Confirmed,
     Status(Box<Status>),
     /// The requested member is the leader now.
@@ -203,6 +204,7 @@ pub enum Answer {
 /// The answers to [`crate::input::AuthRead`].
 #[derive(Debug)]
 pub enum AuthAnswer {
+    /// The requested leases that the user may not renew.
     Unrenewable(BTreeSet<LeaseId>),
     Permitted,
     Settings(AuthSettings),
@@ -291,7 +293,7 @@ pub enum Failure {
     /// The members lack the memory to delete more keys than this at once. Nothing was done.
     #[error("not enough memory to delete more than {key_count_max} keys at once")]
     DeletesTooMuch { key_count_max: u64 },
-    /// The members lack the memory for a transaction whose puts keep larger values than this. Nothing was done.
+    /// The members lack the memory for a transaction whose puts with `ignore_value` rewrite more bytes than this. Nothing was done.
     #[error("not enough memory to keep more than {bytes_max} bytes of values at once")]
     KeepsTooMuch { bytes_max: u64 },
     /// Too many requests are waiting. Nothing was done.
@@ -303,7 +305,7 @@ pub enum Failure {
     /// This member is not known to support the request. Nothing was done.
     #[error("member {member} runs an older version, or was never connected")]
     OldMembers { member: MemberId },
-    /// The request needs a newer format than the one that members hold. Nothing was done.
+    /// The request needs a newer entry format, but `--hold-formats` keeps the old one to allow a downgrade. Nothing was done.
     #[error("the formats of the previous version are held")]
     FormatsHeld,
     /// The log entry would exceed the size limit of requests.

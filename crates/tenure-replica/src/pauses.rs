@@ -3,7 +3,7 @@
 
 use tenure_state::ids::Nanos;
 
-/// A turn that starts more than this after its time follows a pause.
+/// If a turn (one pass of the main loop) starts more than this much later than planned, the process counts as paused.
 const LATE: Nanos = Nanos::from_millis(15);
 /// How long the process reads its sockets after a pause.
 const HOLD: Nanos = Nanos::from_millis(30);

@@ -15,7 +15,7 @@
 //! see [`scan`].
 //!
 //! Each segment contains the offset at which the previous one ended, and repeats the hard state. Each start of the process starts a new
-//! log: [`Restart`] copies the needed entries to one segment, which gets its name only when all of it is durable. So new records never
+//! log: [`Restart`] copies the needed entries to one segment, which is renamed into place only when fully durable. So new records never
 //! follow records that may not be durable, and nothing before the last restart is read again.
 
 mod record;

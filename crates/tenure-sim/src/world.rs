@@ -168,6 +168,7 @@ fn everything() -> KeyRange {
 }
 
 pub struct World {
+    /// The true time, in nanoseconds since the start of the run.
     pub(crate) h: u64,
     pub(crate) rng: Rng,
     pub(crate) history: History,

@@ -18,7 +18,7 @@ use crate::refusal::Refusal;
 /// history, and its row on disk.
 const RECORD_OVERHEAD_BYTES: u64 = 128;
 
-/// At least what a new user, role or permission costs without its texts.
+/// At least what a new user, role or permission costs without its names, password hash and keys.
 const AUTH_OVERHEAD_BYTES: u64 = 192;
 
 /// What a lease costs. Its keys count as records. Ended leases cost nothing: their number is limited.
@@ -114,7 +114,7 @@ impl State {
 
     /// Whether an alarm refuses writes that need space.
     ///
-    /// Full disks of a minority do not count. The other members continue without it, as they would after its failure.
+    /// Full disks of a minority do not count. The other members continue as if that minority had failed.
     pub fn is_out_of_space(&self) -> bool {
         self.has_alarm(Alarm::NoSpace)
             || self.has_alarm(Alarm::Quota)
@@ -183,6 +183,7 @@ pub fn cost(write: &Write) -> u64 {
     match write {
         Write::Put(put) => put_bytes(put.key.len(), put.value.as_ref().map_or(0, |value| value.len())),
         Write::Txn(txn) => txn_cost(txn),
+        // Only the key that tells the holder the reason counts here. The note in the lease replaces the previous one.
         Write::Break(claim) => claim.notice().map_or(0, |put| put_bytes(put.key.len(), claim.reason.len())),
         Write::Grant(terms) => lease_bytes(terms),
         Write::GrantAll(leases) => leases.iter().map(|lease| new_lease_bytes(lease)).sum(),
@@ -193,7 +194,7 @@ pub fn cost(write: &Write) -> u64 {
         | Write::Revoke { .. }
         | Write::RevokeAll { .. }
         | Write::Release { .. }
-        // The note about a broken claim replaces the last one, and the prefixes are few.
+        // The prefixes that allow caches are few.
         | Write::AllowCaches { .. }
         | Write::Alarm { .. }
         | Write::Member(_) => 0,

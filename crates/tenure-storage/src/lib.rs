@@ -49,4 +49,4 @@ pub use incoming::{Arrived, Incoming, IncomingError, Receiving};
 pub use load::{Phase, Progress};
 pub use options::{Force, Fresh, Observe, StorageOptions, Tell, Timings};
 pub use storage::{Sizes, SnapshotError, Storage};
-pub use store::{StoreError, Wanted};
+pub use store::{StopSignal, StoreError};

@@ -28,7 +28,7 @@ use crate::log::{self, Log, ToLog};
 use crate::options::{Fresh, StorageOptions, Tell, Timings};
 use crate::reserve::{self, Reserve};
 use crate::segments;
-use crate::store::{Store, StoreError, Wanted};
+use crate::store::{StopSignal, Store, StoreError};
 use crate::values::{Readers, Values};
 
 mod force;
@@ -356,7 +356,7 @@ impl Storage {
     }
 
     /// Tells a reader of [`Storage::snapshot`] to stop.
-    pub fn wanted(&self) -> Wanted {
+    pub fn wanted(&self) -> StopSignal {
         self.store.wanted()
     }
 

@@ -55,6 +55,7 @@ pub enum StoreError {
 /// The open database. Reads and commits run concurrently. Only reopening the file excludes both.
 pub(crate) struct Store {
     dir: Dir,
+    /// Warns only once that the directory was moved or replaced.
     warned_of_move: Once,
     map_bytes: usize,
     sync: bool,
@@ -66,10 +67,11 @@ pub(crate) struct Store {
 
 /// Tells a reader that waits for something while it reads whether it must stop. The default value never does.
 #[derive(Clone, Debug, Default)]
-pub struct Wanted(Arc<AtomicBool>);
+pub struct StopSignal(Arc<AtomicBool>);
 
-impl Wanted {
-    pub fn is_back(&self) -> bool {
+impl StopSignal {
+    /// Whether the reader must stop, because the database file is about to be replaced.
+    pub fn must_stop(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
 }
@@ -93,8 +95,8 @@ impl Store {
         Ok(Store { dir, warned_of_move: Once::new(), map_bytes, sync, env: RwLock::new(Some(env)), wanted })
     }
 
-    pub(crate) fn wanted(&self) -> Wanted {
-        Wanted(Arc::clone(&self.wanted))
+    pub(crate) fn wanted(&self) -> StopSignal {
+        StopSignal(Arc::clone(&self.wanted))
     }
 
     pub(crate) fn dir(&self) -> &Dir {

@@ -23,7 +23,7 @@ impl<'a> Certificate<'a> {
         }
     }
 
-    /// The last common name, which is the most specific one: directories issue `CN=Users, CN=alice`.
+    /// The last common name, which is the most specific one: LDAP directories issue `CN=Users, CN=alice`.
     pub fn common_name(&self) -> Option<String> {
         let value = self.0.subject().iter_common_name().last()?.attr_value();
         let name = match (value.tag(), str::from_utf8(value.data)) {
@@ -39,7 +39,7 @@ impl<'a> Certificate<'a> {
         Some(name).filter(|name: &String| !name.is_empty())
     }
 
-    /// As a SubjectPublicKeyInfo.
+    /// The public key, as a DER-encoded SubjectPublicKeyInfo.
     pub fn public_key(&self) -> &[u8] {
         self.0.public_key().raw
     }
@@ -71,7 +71,7 @@ impl<'a> Certificate<'a> {
         self.0.validity().not_after.timestamp().try_into().unwrap_or(0)
     }
 
-    /// Including IP addresses.
+    /// The DNS names and IP addresses among the subject alternative names.
     pub fn host_names(&self) -> Vec<String> {
         let Ok(Some(names)) = self.0.subject_alternative_name() else { return Vec::new() };
         let text = |name: &GeneralName<'_>| match *name {
@@ -93,7 +93,7 @@ impl<'a> Certificate<'a> {
         self.check_extensions()
     }
 
-    /// The rules for the others. `below_count` intermediate CAs are between this one and the leaf.
+    /// The rules for the CAs of a chain. `below_count` intermediate CAs are between this one and the leaf.
     pub(crate) fn check_ca(&self, below_count: usize, role: Role, now: UnixTime) -> Result<(), Cause> {
         self.check_dates(now)?;
         // Old roots have no extensions. webpki refuses such certificates as intermediate CAs.

@@ -6,7 +6,7 @@ use serde_json::{Map, Number, Value};
 use sha2::{Digest, Sha256};
 use tenure_text::node::{Content, Entry, Node, Precedence};
 
-/// Readers parse at most 128 levels, and the history adds some.
+/// Readers parse at most 128 levels of nesting, and the history adds some.
 const DEPTH_MAX: usize = 100;
 
 /// The name of an object is repeated in the names of all its items, so long names multiply the size of a set.

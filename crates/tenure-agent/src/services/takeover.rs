@@ -1,4 +1,5 @@
 //! Decides which process is listed if several register the same instance: a healthy one before a failing one, and then the newer one.
+//! A process is *listed* while the key of the service instance is attached to its lease.
 
 /// The position of this process among those that register the same instance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -156,7 +156,7 @@ const LEASES: &[Figure] = &[
     figure(
         "three-cache",
         "last_watcher_p50_ms",
-        "time until the last of 100 watchers has such a put, median",
+        "time until the last of 100 watchers has a put, median",
         "ms",
     ),
 ];

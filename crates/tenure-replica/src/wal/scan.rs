@@ -1,7 +1,7 @@
 //! Decides which records of a segment to accept when it is read.
 //!
-//! If another segment follows, all records up to the recorded end were durable before the next segment got its name. So anything else there
-//! is damage.
+//! If another segment follows, all records up to the recorded end were durable before the next segment was renamed into place. So an
+//! invalid record before that end is damage.
 //!
 //! In the last segment, the log ends at the first place without a valid record. If this place was never durable, it is a torn write, and
 //! the log is cut there. Each record says how much of the segment was durable before it. Records after the invalid place count too, because
@@ -17,7 +17,7 @@ use crate::wal::segment::{HEADER_BYTES, Header};
 pub struct Damage {
     pub offset: u64,
     pub what: String,
-    /// The records before the damage. Only for exports. A member must not continue with them.
+    /// The records before the damage. Only for exports and inspection. A member must not continue with them.
     pub before: Vec<Body>,
 }
 
@@ -87,7 +87,7 @@ pub fn scan_last(header: &Header, segment: &[u8], data_from: u64) -> Result<Scan
     }
     let torn_bytes = record::broken_bytes(segment, header.seed, offset).unwrap_or(0);
     let mut tail = Tail { end: offset, torn_bytes, ..Tail::default() };
-    for (Record { body, prev_synced }, end) in records_behind(header, segment, offset) {
+    for (Record { body, prev_synced }, end) in records_after(header, segment, offset) {
         tail.torn_bytes = tail.torn_bytes.max(end - offset);
         durable = durable.max(prev_synced);
         tail.cut += 1;
@@ -105,7 +105,8 @@ pub fn scan_last(header: &Header, segment: &[u8], data_from: u64) -> Result<Scan
 }
 
 /// All valid records after `offset`, each with its end.
-fn records_behind(header: &Header, segment: &[u8], offset: u64) -> impl Iterator<Item = (Record, u64)> {
+fn records_after(header: &Header, segment: &[u8], offset: u64) -> impl Iterator<Item = (Record, u64)> {
+    // Records are aligned to 8 bytes.
     let mut offset = offset + 8;
     std::iter::from_fn(move || {
         while offset < segment.len() as u64 {

@@ -46,7 +46,7 @@ pub struct Writer {
 pub struct Restart {
     pub segment: u64,
     pub capacity: u64,
-    /// The start of the segment. The rest is zeros. All of it must be durable before the file gets its name.
+    /// The start of the segment. The rest is zeros. All of it must be durable before the file is renamed into place.
     pub image: Vec<u8>,
     pub writer: Writer,
 }

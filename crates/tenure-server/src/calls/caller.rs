@@ -133,7 +133,7 @@ impl Caller {
     }
 
     /// Describes an administrative call in the words of its command.
-    pub(crate) fn administers(&self, change: String) {
+    pub(crate) fn note_admin_change(&self, change: String) {
         self.subject().change = Some(change);
     }
 

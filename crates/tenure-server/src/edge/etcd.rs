@@ -28,7 +28,7 @@ impl Context {
     }
 
     /// The header of responses about members. As on etcd, it has no revision.
-    fn header_unrevised(&self, header: Header) -> pb::ResponseHeader {
+    fn header_without_revision(&self, header: Header) -> pb::ResponseHeader {
         self.header(Header { revision: Revision::ZERO, ..header })
     }
 }

@@ -16,7 +16,7 @@ use tenure_proto::peer as pb;
 use tenure_replica::Input;
 use tenure_replica::snapshot::Writer;
 use tenure_state::ids::MemberId;
-use tenure_storage::{SnapshotError, Storage, StoreError, Wanted};
+use tenure_storage::{SnapshotError, StopSignal, Storage, StoreError};
 use tokio::io::AsyncWrite;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
@@ -85,11 +85,11 @@ struct Pieces {
     buffer: BytesMut,
     out: Vec<u8>,
     parts: mpsc::Sender<Part>,
-    wanted: Wanted,
+    wanted: StopSignal,
 }
 
 impl Pieces {
-    fn new(parts: mpsc::Sender<Part>, wanted: Wanted) -> Pieces {
+    fn new(parts: mpsc::Sender<Part>, wanted: StopSignal) -> Pieces {
         let mut out = Vec::new();
         let writer = Some(Writer::begin(&mut out));
         Pieces { writer, buffer: BytesMut::new(), out, parts, wanted }
@@ -139,7 +139,7 @@ impl Pieces {
                 Err(TrySendError::Closed(_)) => return Err(io::ErrorKind::BrokenPipe.into()),
                 Err(TrySendError::Full(part)) => part,
             };
-            if self.wanted.is_back() {
+            if self.wanted.must_stop() {
                 return Err(io::Error::other(StoreError::Replaced));
             }
             std::thread::sleep(POLL_INTERVAL);

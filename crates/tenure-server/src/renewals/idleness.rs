@@ -16,8 +16,8 @@ use crate::clock::Monotonic;
 
 /// At least this many hosts are remembered, and at most twice as many. They take about 40 bytes each.
 const HOSTS_MAX: usize = 50_000;
-/// A renewal waits for at most a tenth of the idle time. With this limit for that time, in percent of the timeout of the request, it waits
-/// for at most a quarter of the timeout.
+/// Caps the idle time, in percent of the request's timeout. To batch renewals, the replica delays each by at most a tenth of the idle
+/// time. So the delay is at most a quarter of the timeout.
 const IDLE_PERCENT_OF_TIMEOUT: u64 = 250;
 
 /// When a connection last got the response to a renewal, or 0. It is an extension of the requests that renew leases.

@@ -1,4 +1,6 @@
-//! An index of the resources that have claims, for lists of locks. Apply does not read it.
+//! An index of the resources that have claims, for lists of locks. Applying log entries does not depend on it.
+//!
+//! A *resource* is a name for which leases queue, such as a lock. A *claim* is the key that marks a lease's place in the queue.
 
 use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -24,7 +26,7 @@ impl Resources {
         self.counts.contains_key(resource)
     }
 
-    /// The resources with several claims, each with their number: the most claims first, then by name. Starts with this pair.
+    /// The resources with several claims, each with their number: the most claims first, then by name. Starts at `(count, first)`.
     pub fn contended(&self, count: usize, first: Bytes) -> impl Iterator<Item = (usize, &Bytes)> {
         self.contended.range((Reverse(count), first)..).map(|(count, resource)| (count.0, resource))
     }

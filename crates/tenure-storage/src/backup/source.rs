@@ -12,8 +12,8 @@ use super::input::{Input, PIECE_BYTES};
 use super::meter::Meter;
 use crate::datadir::refuse_other_data;
 
-const BEGIN_BYTES: u64 = 8 << 10;
-/// How long a silent pipe can delay an interruption.
+const FIRST_BYTES: u64 = 8 << 10;
+/// How long to wait for data from a pipe before checking whether the caller wants to cancel.
 const WAIT_MAX: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 
 /// An open backup, which is read from its start to its end.
@@ -46,7 +46,7 @@ impl Source {
         let metadata = file.metadata().map_err(BackupError::io(name, "cannot look at it"))?;
         let is_whole_file = metadata.is_file() && file.stream_position().is_ok_and(|offset| offset == 0);
         let mut begin = Vec::new();
-        (&file).take(BEGIN_BYTES).read_to_end(&mut begin).map_err(BackupError::io(name, "cannot read it"))?;
+        (&file).take(FIRST_BYTES).read_to_end(&mut begin).map_err(BackupError::io(name, "cannot read it"))?;
         let bytes = is_whole_file.then_some(metadata.len());
         Ok(Source { name: name.to_owned(), file, bytes, begin, buffer: Vec::new() })
     }
@@ -80,6 +80,7 @@ impl Source {
                     read => return read.map_err(BackupError::io(&self.name, "cannot read it")),
                 }
             }
+            // Lets the progress callback cancel the read.
             meter.add(0)?;
         }
     }

@@ -19,7 +19,7 @@ pub struct DirIdentity {
     /// How often the member was started, with this start. It distinguishes messages of this process from those of earlier ones.
     pub boot: u64,
     /// The newest segment of the log, or 0 if there is no log yet. A log that ends before it has lost data. A log can end after it,
-    /// because a segment gets its name before it is recorded here.
+    /// because a segment is renamed into place before it is recorded here.
     pub(crate) segment: u64,
 }
 

@@ -18,18 +18,18 @@ const NAME: &str = "kept.tmp";
 
 /// Only one thread changes it. No file is read or written under the lock.
 #[derive(Default)]
-pub(super) struct Kept(Mutex<Places>);
+pub(super) struct Kept(Mutex<Locations>);
 
 #[derive(Default)]
-struct Places {
+struct Locations {
     /// By the address of the record. After a snapshot, two records can have the same revision.
-    by_record: BTreeMap<usize, Place>,
+    by_record: BTreeMap<usize, Location>,
     /// The file for new rows, and its length.
     end: Option<(Arc<File>, u64)>,
 }
 
 #[derive(Clone)]
-struct Place {
+struct Location {
     record: Weak<Record>,
     file: Arc<File>,
     offset: u64,
@@ -38,40 +38,40 @@ struct Place {
 
 impl Kept {
     pub(super) fn read(&self, record: &Arc<Record>) -> Option<io::Result<Arc<Record>>> {
-        let Place { file, offset, len, .. } =
-            self.places().by_record.get(&Arc::as_ptr(record).addr())?.clone();
+        let Location { file, offset, len, .. } =
+            self.locations().by_record.get(&Arc::as_ptr(record).addr())?.clone();
         let mut row = vec![0; len];
         Some(file.read_exact_at(&mut row, offset).and_then(|()| super::decode(record, &row)))
     }
 
     pub(super) fn add(&self, dir: &Dir, record: &Arc<Record>, inlined: Arc<Record>) -> io::Result<()> {
         let row = row::encode_change(&Change::Record(inlined)).expect("a record has a row");
-        let end = self.places().end.clone();
+        let end = self.locations().end.clone();
         let (file, offset) = end.map_or_else(
             || dir.create(NAME).and_then(|file| dir.remove(NAME).map(|()| (Arc::new(file), 0))),
             Ok,
         )?;
         file.write_all_at(&row, offset)?;
-        let mut places = self.places();
-        places.end = Some((Arc::clone(&file), offset + row.len() as u64));
-        let place = Place { record: Arc::downgrade(record), file, offset, len: row.len() };
-        places.by_record.insert(Arc::as_ptr(record).addr(), place);
+        let mut locations = self.locations();
+        locations.end = Some((Arc::clone(&file), offset + row.len() as u64));
+        let location = Location { record: Arc::downgrade(record), file, offset, len: row.len() };
+        locations.by_record.insert(Arc::as_ptr(record).addr(), location);
         Ok(())
     }
 
     /// Forgets the records that are no longer in use. If they were most of the file, returns the others, which must be added again to
     /// free it.
     pub(super) fn sweep(&self) -> Vec<Arc<Record>> {
-        let mut places = self.places();
-        places.by_record.retain(|_, place| place.record.strong_count() > 0);
-        let used: u64 = places.by_record.values().map(|place| place.len as u64).sum();
-        if places.end.take_if(|(_, len)| used < *len / 4).is_none() {
+        let mut locations = self.locations();
+        locations.by_record.retain(|_, location| location.record.strong_count() > 0);
+        let used: u64 = locations.by_record.values().map(|location| location.len as u64).sum();
+        if locations.end.take_if(|(_, len)| used < *len / 4).is_none() {
             return Vec::new();
         }
-        places.by_record.values().filter_map(|place| place.record.upgrade()).collect()
+        locations.by_record.values().filter_map(|location| location.record.upgrade()).collect()
     }
 
-    fn places(&self) -> MutexGuard<'_, Places> {
+    fn locations(&self) -> MutexGuard<'_, Locations> {
         self.0.lock().expect("nothing panics while it holds this lock")
     }
 }

@@ -31,7 +31,7 @@ impl Auth {
     }
 
     async fn change(&self, caller: &Caller, change: AuthChange) -> Result<Header, Status> {
-        caller.administers(change.to_string());
+        caller.note_admin_change(change.to_string());
         let (header, ()) = self.ctx.handle.change_auth(change).await.map_err(errors::failure)?;
         Ok(Some(self.ctx.header(header)))
     }

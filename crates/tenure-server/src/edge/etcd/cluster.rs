@@ -24,7 +24,7 @@ impl Cluster {
 
     /// Changes the membership. Returns all members after the change.
     async fn change(&self, caller: &Caller, change: MemberChange) -> Result<(Header, Vec<Member>), Status> {
-        caller.administers(match &change {
+        caller.note_admin_change(match &change {
             MemberChange::Add { id, peer_urls, is_learner, .. } => {
                 format!(
                     "member add {id} {}{}",
@@ -73,7 +73,7 @@ impl cluster_server::Cluster for Cluster {
             self.change(&caller, MemberChange::Add { id, peer_urls, is_learner, learners_max }).await?;
         let added = members.iter().find(|member| member.id == id).cloned();
         Ok(Response::new(pb::MemberAddResponse {
-            header: Some(self.ctx.header_unrevised(header)),
+            header: Some(self.ctx.header_without_revision(header)),
             member: added.map(to_proto::member),
             members: members_to_proto(members),
         }))
@@ -87,7 +87,7 @@ impl cluster_server::Cluster for Cluster {
         let id = MemberId(request.id);
         let (header, members) = self.change(&caller, MemberChange::Remove { id }).await?;
         Ok(Response::new(pb::MemberRemoveResponse {
-            header: Some(self.ctx.header_unrevised(header)),
+            header: Some(self.ctx.header_without_revision(header)),
             members: members_to_proto(members),
         }))
     }
@@ -101,7 +101,7 @@ impl cluster_server::Cluster for Cluster {
         let (header, members) =
             self.change(&caller, MemberChange::Update { id: MemberId(request.id), peer_urls }).await?;
         Ok(Response::new(pb::MemberUpdateResponse {
-            header: Some(self.ctx.header_unrevised(header)),
+            header: Some(self.ctx.header_without_revision(header)),
             members: members_to_proto(members),
         }))
     }
@@ -114,7 +114,7 @@ impl cluster_server::Cluster for Cluster {
         let id = MemberId(request.id);
         let (header, members) = self.change(&caller, MemberChange::Promote { id }).await?;
         Ok(Response::new(pb::MemberPromoteResponse {
-            header: Some(self.ctx.header_unrevised(header)),
+            header: Some(self.ctx.header_without_revision(header)),
             members: members_to_proto(members),
         }))
     }
@@ -129,7 +129,7 @@ impl cluster_server::Cluster for Cluster {
             self.ctx.member_status().await?.0
         };
         Ok(Response::new(pb::MemberListResponse {
-            header: Some(self.ctx.header_unrevised(header)),
+            header: Some(self.ctx.header_without_revision(header)),
             members: members_to_proto(self.ctx.members.all()),
         }))
     }

@@ -249,7 +249,7 @@ impl kv_server::Kv for Kv {
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
         let (caller, pb::CompactionRequest { revision, physical }) = Caller::and_message(request);
-        caller.administers(format!("compact {revision}"));
+        caller.note_admin_change(format!("compact {revision}"));
         self.ctx.check_root().await?;
         // Not timed: a physical compaction takes as long as it takes to free the space.
         let compacted = self.ctx.handle.compact(Revision(revision), physical).await;

@@ -8,7 +8,7 @@ use tenure_state::key::KeyRange;
 use tonic::{Request, Response, Status};
 
 use super::call_lease;
-use super::queue::{Claim, failed, uncoded};
+use super::queue::{Claim, failed, with_unknown_code};
 use crate::calls::caller::Caller;
 use crate::edge::Context;
 use crate::edge::admission::Release;
@@ -27,7 +27,7 @@ impl Lock {
 
 #[tonic::async_trait]
 impl lock_server::Lock for Lock {
-    /// Acquires a lock. The call is not timed: a client may wait for a lock as long as it likes.
+    /// Acquires a lock. The call has no server-side timeout: a client may wait for a lock as long as it likes.
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (caller, LockRequest { name, lease }) = Caller::and_message(request);
         let (claim, header) = Claim::acquire(&self.ctx, &caller, name, LeaseId(lease), Bytes::new()).await?;
@@ -40,11 +40,12 @@ impl lock_server::Lock for Lock {
         self.ctx.admit_release(&caller, || Release::of_key(&key)).await?;
         caller.subject().add(Access::Delete, KeyRange::One(key.clone()));
         if key.is_empty() {
-            return Err(uncoded(Invalid::EmptyKey.into()));
+            return Err(with_unknown_code(Invalid::EmptyKey.into()));
         }
         let delete = DeleteRange { range: KeyRange::One(key.clone()), prev: false };
         let (header, reply) = self.ctx.handle.delete_range(delete).await.map_err(failed)?;
         caller.subject().deleted(&reply);
+        // If the Lock call named no lease, the server granted one. That lease ends here.
         call_lease::end(&self.ctx.handle, &key).await;
         Ok(Response::new(UnlockResponse { header: Some(self.ctx.header(header)) }))
     }

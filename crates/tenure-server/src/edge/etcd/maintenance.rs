@@ -94,7 +94,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let alarm = from_proto::alarm(request.alarm);
         let verb = if request.action() == Action::Activate { "raise" } else { "disarm" };
         match alarm.filter(|_| request.action() != Action::Get) {
-            Some(alarm) => caller.administers(format!("alarm {verb} {} {member}", alarm.name())),
+            Some(alarm) => caller.note_admin_change(format!("alarm {verb} {} {member}", alarm.name())),
             None => caller.subject().is_read = true,
         }
         let (header, alarms) = match (Action::try_from(request.action), alarm) {
@@ -164,7 +164,7 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
-        Caller::of(request.extensions()).administers("defrag".to_owned());
+        Caller::of(request.extensions()).note_admin_change("defrag".to_owned());
         let (done, finished) = oneshot::channel();
         self.ctx.storage()?.defragment(Box::new(move |result| drop(done.send(result))));
         match finished.await {
@@ -196,7 +196,7 @@ impl maintenance_server::Maintenance for Maintenance {
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
         let (caller, request) = Caller::and_message(request);
         let to = MemberId(request.target_id);
-        caller.administers(format!("move-leader {to}"));
+        caller.note_admin_change(format!("move-leader {to}"));
         self.ctx.handle.move_leader(to).await.map_err(errors::failure)?;
         // As on etcd, the response has no header.
         Ok(Response::new(pb::MoveLeaderResponse { header: None }))
@@ -206,7 +206,7 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<BoxStream<pb::SnapshotResponse>>, Status> {
-        Caller::of(request.extensions()).administers("snapshot save".to_owned());
+        Caller::of(request.extensions()).note_admin_change("snapshot save".to_owned());
         let permit = Arc::clone(&self.ctx.snapshots).try_acquire_owned();
         let permit = permit.map_err(|_| errors::failure(Failure::TooManyRequests))?;
         let is_possibly_stale = !self.catch_up(request.metadata()).await?;

@@ -281,12 +281,12 @@ fn expired() -> Status {
 
 /// etcd's services for locks and elections use its client library, and pass on its errors without their codes. Errors after which clients
 /// should try another member keep theirs.
-pub(super) fn uncoded(status: Status) -> Status {
+pub(super) fn with_unknown_code(status: Status) -> Status {
     if status.code() == Code::Unavailable { status } else { Status::unknown(status.message()) }
 }
 
 pub(super) fn failed(failure: Failure) -> Status {
-    uncoded(errors::failure(failure))
+    with_unknown_code(errors::failure(failure))
 }
 
 fn put(key: &Bytes, lease: LeaseId, value: Bytes) -> Op {
@@ -313,7 +313,7 @@ fn created(key: &Bytes, at: Revision) -> Compare {
 
 /// `--max-txn-ops` does not limit these short transactions.
 fn valid(txn: Txn) -> Result<Valid<Txn>, Status> {
-    txn.validate(usize::MAX).map_err(|flaw| uncoded(Invalid::from(flaw).into()))
+    txn.validate(usize::MAX).map_err(|flaw| with_unknown_code(Invalid::from(flaw).into()))
 }
 
 fn rewritten(key: &Bytes) -> Compare {

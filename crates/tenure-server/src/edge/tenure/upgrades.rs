@@ -57,7 +57,7 @@ impl upgrades_server::Upgrades for Upgrades {
         &self,
         request: Request<pb::FinishUpgradeRequest>,
     ) -> Result<Response<pb::FinishUpgradeResponse>, Status> {
-        Caller::of(request.extensions()).administers("upgrade finish".to_owned());
+        Caller::of(request.extensions()).note_admin_change("upgrade finish".to_owned());
         self.ctx.check_root().await?;
         let previous_format = self.ctx.member_status().await?.1.entry_format;
         let mut logged = None;

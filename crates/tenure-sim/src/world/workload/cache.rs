@@ -15,7 +15,7 @@ use tenure_state::key::KeyRange;
 use super::{Cx, RETRY, deadline, is_granted, release};
 use crate::history::{Ask, CACHED, CacheView, Watch};
 
-/// The tokens of alarms: for the next request about the lease, and for the oldest events that are not in the copy yet.
+/// The IDs of timers: for the next request about the lease, and for the oldest events that are not in the copy yet.
 const NEXT_STEP: u64 = 0;
 const APPLY: u64 = 1;
 

@@ -36,7 +36,7 @@ pub struct LockHolder {
     waiting: Option<usize>,
     /// Watches the claim ahead.
     watch: Option<(StreamId, usize)>,
-    /// The newest alarm for the next step. Older ones do not count.
+    /// The ID of the newest timer for the next step. Older timers are ignored when they fire.
     alarm: u64,
     alarm_count: u64,
     /// The index of the current hold in the history.
@@ -364,6 +364,7 @@ impl LockHolder {
         }
     }
 
+    /// Handles the loss of the connection.
     pub fn broken(&mut self, cx: &mut Cx<'_>) {
         if let Some((_, watch)) = self.watch.take() {
             cx.world.history.watches[watch].over.get_or_insert(cx.world.h);

@@ -341,7 +341,7 @@ fn a_long_read_of_the_checkpoint_does_not_delay_an_installation() {
     running.storage.snapshot(
         move |_, _| {
             began.send(()).expect("somebody waits");
-            while !wanted.is_back() {
+            while !wanted.must_stop() {
                 std::thread::sleep(Duration::from_millis(1));
             }
             Ok(())

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tenure_proto::etcdserverpb as pb;
 use tenure_replica::snapshot::Writer;
-use tenure_storage::{SnapshotError, Storage, StoreError, Wanted};
+use tenure_storage::{SnapshotError, StopSignal, Storage, StoreError};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio_stream::Stream;
@@ -72,11 +72,11 @@ struct Blobs {
     hash: Sha256,
     parts: mpsc::Sender<Part>,
     wait_budget: WaitBudget,
-    wanted: Wanted,
+    wanted: StopSignal,
 }
 
 impl Blobs {
-    fn new(parts: mpsc::Sender<Part>, wait_budget: WaitBudget, wanted: Wanted) -> Blobs {
+    fn new(parts: mpsc::Sender<Part>, wait_budget: WaitBudget, wanted: StopSignal) -> Blobs {
         let mut buffer = Vec::with_capacity(2 * BLOB_BYTES);
         let writer = Some(Writer::begin(&mut buffer));
         Blobs { writer, buffer, hash: Sha256::new(), parts, wait_budget, wanted }
@@ -133,7 +133,7 @@ impl Blobs {
             if !self.wait_budget.spend_poll() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            if self.wanted.is_back() {
+            if self.wanted.must_stop() {
                 return Err(io::Error::other(StoreError::Replaced));
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -248,7 +248,7 @@ mod tests {
     fn sent_to_a_client_that_takes_one_each(polls_apart: u32) -> usize {
         let (sender, mut parts) = mpsc::channel(1);
         let wait_budget = WaitBudget { polls: 30, polls_max: 30, polls_per_blob: 6 };
-        let mut blobs = Blobs::new(sender, wait_budget, Wanted::default());
+        let mut blobs = Blobs::new(sender, wait_budget, StopSignal::default());
         let client = std::thread::spawn(move || {
             while parts.blocking_recv().is_some() {
                 std::thread::sleep(POLL_INTERVAL * polls_apart);

@@ -11,7 +11,7 @@ import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 
 /**
- * What a web session stores. It is immutable. As JSON, it has at most 64 KiB and 127 levels.
+ * What a web session stores. It is immutable. As JSON, it has at most 64 KiB and 127 levels of nesting.
  *
  * <p>The data takes null, strings, booleans, finite numbers, collections, and maps with strings as keys. Numbers come back as {@link Long}
  * if they have no fraction and fit, and otherwise as {@link java.math.BigDecimal}. Only -0.0 comes back as a {@link Double}.

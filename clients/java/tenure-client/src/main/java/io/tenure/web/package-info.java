@@ -1,4 +1,4 @@
-/** Web sessions, which programs in other languages and the agent can read too. Start with {@link io.tenure.web.WebSessions}. */
+/** Web sessions, which programs in other languages and Tenure's agent can read too. Start with {@link io.tenure.web.WebSessions}. */
 @NullMarked
 package io.tenure.web;
 

@@ -30,7 +30,7 @@ import org.jspecify.annotations.Nullable;
 
 /** One connection to a member. It is never used again after it breaks, so the pauses of gRPC between attempts do not apply. */
 public final class Connection {
-    /** For each method. Each caller of a lock may need a stream, and so may each TTL, because the server delays renewals by their TTLs. */
+    /** Per RPC method. Each caller of a lock may need a stream. So may each TTL: how long the server delays a renewal depends on it. */
     static final int IDLE_STREAMS_MAX = 32;
 
     /** A stream is not reused after this much data. By default, nginx resets it after 1 MiB. */
@@ -44,11 +44,13 @@ public final class Connection {
 
     final Endpoint endpoint;
     final ManagedChannel channel;
+    /** Tracks whether the member supports write IDs, which keep a retried write from being applied twice. */
     final Receipts receipts;
     /** Tells a busy connection from a silent one. */
     long answerCount;
     /** When the latest request was sent that has an answer. Earlier ones without an answer were overtaken. */
     long answeredUpTo;
+    /** When data last arrived from the member. */
     long heardAt;
     long congestedUntil;
 
@@ -129,7 +131,7 @@ public final class Connection {
         return http2 == null ? 0 : http2.connection().local().maxActiveStreams();
     }
 
-    /** Makes later messages use new streams, which have the current token. */
+    /** Makes later messages use new streams, which have the current auth token. */
     public void closeIdleStreams() {
         idle.keySet().forEach(this::closeIdleStreams);
     }
@@ -200,7 +202,7 @@ public final class Connection {
                 countAnswer();
             }
             if (isReusable) {
-                // They may have the same token. Each would cost an attempt and a pause.
+                // The idle streams may have the same invalid auth token. Each would cost a failed attempt and a pause.
                 closeIdleStreams();
             }
             requireNonNull(latest).response.completeExceptionally(error);
