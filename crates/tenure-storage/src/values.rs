@@ -25,7 +25,7 @@ use crate::store::pages::find::Finder;
 /// An upper bound for the size of a row without the key and the value of its record.
 const ROW_OVERHEAD_BYTES_MAX: usize = 64;
 
-/// A search fails for good after this many attempts without a commit between them. One attempt can meet a header that is half written.
+/// A search fails for good after this many attempts in a row that no commit overlapped. One attempt can meet a header that is half written.
 const ATTEMPTS: u32 = 3;
 
 pub(crate) struct Values {
@@ -110,25 +110,40 @@ impl Values {
     }
 }
 
-/// Searches until the row is found, or no commit can have disturbed the search.
+/// Reads a record from the checkpoint. `finder` keeps the pages of a successful search for the next one.
 fn find<'a>(
     file: &'a File,
     finder: &mut Option<Finder<'a>>,
     record: &Record,
 ) -> io::Result<Option<Arc<Record>>> {
     let len_max = record.key.len() + record.value.len() + ROW_OVERHEAD_BYTES_MAX;
-    let mut last_commit = None;
-    let mut attempts = 0;
-    loop {
+    let search = || {
         let found = finder.take().map_or_else(|| Finder::new(file), Ok).and_then(|new| {
             let row = finder.insert(new).find(&RowKey::Record(record.at).encode(), len_max)?;
             row.map(|row| decode(record, &row)).transpose()
         });
+        let commit = finder.as_ref().map(Finder::commit);
+        if !matches!(found, Ok(Some(_))) {
+            *finder = None;
+        }
+        (found, commit)
+    };
+    repeat_while_disturbed(search, || Finder::new(file).ok().map(|finder| finder.commit()))
+}
+
+/// Repeats `search`, which returns its result and the commit that it has read. A failure counts only if this commit is still the newest
+/// *after* the search. Otherwise, a later commit may have overwritten its pages.
+fn repeat_while_disturbed<T>(
+    mut search: impl FnMut() -> (io::Result<Option<T>>, Option<u64>),
+    newest_commit: impl Fn() -> Option<u64>,
+) -> io::Result<Option<T>> {
+    let mut attempts = 0;
+    loop {
+        let (found, commit) = search();
         if matches!(found, Ok(Some(_))) {
             return found;
         }
-        let commit = finder.take().map(|finder| finder.commit());
-        attempts = if std::mem::replace(&mut last_commit, commit) == commit { attempts + 1 } else { 1 };
+        attempts = if commit == newest_commit() { attempts + 1 } else { 0 };
         if attempts == ATTEMPTS {
             return found;
         }

@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::os::unix::fs::FileExt as _;
 
 use tenure_replica::effect::Checkpoint;
@@ -87,6 +88,22 @@ fn values_of_all_sizes_are_read_while_commits_reuse_pages() {
             member.commit();
         }
     });
+}
+
+#[test]
+fn a_page_that_a_commit_overwrites_during_any_attempt_is_no_damage() {
+    for disturbed_attempt in 1..=ATTEMPTS {
+        let newest_commit = Cell::new(1);
+        let mut attempt = 0;
+        let search_deleted_row = || {
+            attempt += 1;
+            if attempt == disturbed_attempt {
+                return (Err(io::Error::other("overwritten")), Some(newest_commit.replace(3)));
+            }
+            (Ok(None::<()>), Some(newest_commit.get()))
+        };
+        assert_eq!(repeat_while_disturbed(search_deleted_row, || Some(newest_commit.get())).unwrap(), None);
+    }
 }
 
 #[test]
