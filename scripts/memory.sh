@@ -98,7 +98,8 @@ large() {
 	report added "a new member with $count keys"
 }
 
-for workload in ${*:-updates large}; do
+(($#)) || set -- updates large
+for workload in "$@"; do
 	case "$workload" in
 	updates | large) "$workload" ;;
 	*) echo "usage: scripts/memory.sh [updates] [large]" >&2 && exit 2 ;;
