@@ -34,7 +34,7 @@ pub type NewClient<'a> = &'a dyn Fn(&[String], Duration) -> Result<Client>;
 pub struct Options<'a> {
     /// The endpoints of the first server. `--against` names those of the second.
     pub endpoints: Vec<String>,
-    /// Creates a client with the user's TLS settings and login.
+    /// Creates a client with the user's TLS settings, and without a login.
     pub new_client: NewClient<'a>,
     /// Returns the user's login, if there is one. It may ask for a password.
     pub login: &'a dyn Fn() -> Result<Option<Login>>,
@@ -84,7 +84,11 @@ impl Target {
         run: u32,
     ) -> Result<Target> {
         let endpoints: Vec<_> = endpoints.iter().map(|endpoint| with_host(endpoint)).collect();
-        let client = (options.new_client)(&endpoints, REQUEST_TIMEOUT)?;
+        let mut client = (options.new_client)(&endpoints, REQUEST_TIMEOUT)?;
+        let login = (options.login)()?;
+        if let Some(login) = &login {
+            client = client.with_login(login.clone())?;
+        }
         // The client explains why a server cannot be reached. Channels do not.
         let version = client.status().await?.version;
         let members = client.each();
@@ -114,7 +118,7 @@ impl Target {
             pids: found,
             channels,
             members,
-            login: (options.login)()?,
+            login,
             warn: options.warn,
             prefix: format!("tenure-bench/{run:08x}/"),
             first_lease: (i64::from(run & 0x3fff_ffff) << 32) + 1,

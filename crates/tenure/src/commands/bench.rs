@@ -25,7 +25,9 @@ pub fn run(bench: &Bench, global: &Global, out: &mut Out) -> Result<()> {
     }
     let options = Options {
         endpoints: global.endpoints(),
-        new_client: &|endpoints: &[String], request_timeout| global.client(endpoints, request_timeout),
+        new_client: &|endpoints: &[String], request_timeout| {
+            global.client_without_login(endpoints, request_timeout)
+        },
         login: &|| global.login(),
         warn: print::warn,
     };

@@ -1,8 +1,12 @@
 //! The workloads of `tenure bench` for everyday load. The tests check what is counted, not how fast it is.
 
+use std::process::Stdio;
+
 use serde_json::Value;
 
-use crate::harness::{Cluster, Endpoints, Server, is_secured, wait_for};
+use crate::harness::{
+    Cluster, Endpoints, Process, Server, TENURE, is_secured, program, skip, succeeds, wait_for,
+};
 
 /// Runs a workload, and returns the figures of each server.
 #[track_caller]
@@ -28,6 +32,21 @@ fn a_rate_sends_its_requests_to_both_servers() {
             assert!(figures["throughput_per_s"].as_f64().expect("a number") <= 100.0, "{figures}");
         }
     }
+}
+
+#[test]
+fn the_password_is_asked_for_once() {
+    if !succeeds(&["script", "-qec", "true", "/dev/null"]) {
+        return skip("there is no `script`");
+    }
+    let server = Server::start();
+    let line =
+        format!("{TENURE} bench put --total=1 --rounds=1 --user=alice --endpoints={}", server.endpoints());
+    let mut command = program("script", &["-qec", &line, "/dev/null"]);
+    let mut terminal = Process::start(command.stdin(Stdio::piped()));
+    // With the second line, a second question fails the test instead of blocking it.
+    terminal.write_line("secret\nsecret");
+    assert_eq!(terminal.stdout.rest().matches("Password of alice").count(), 1);
 }
 
 #[test]
