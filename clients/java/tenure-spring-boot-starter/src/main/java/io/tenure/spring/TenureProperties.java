@@ -1,11 +1,19 @@
 package io.tenure.spring;
 
+import io.tenure.Tenure;
+import io.tenure.TenureBuilder;
+import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Program;
 import java.io.File;
 import java.time.Duration;
 import java.util.List;
+import java.util.Objects;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.boot.ssl.SslBundles;
+import org.springframework.boot.ssl.SslManagerBundle;
 
 /**
  * The properties {@code tenure.*}.
@@ -38,6 +46,28 @@ public record TenureProperties(
         @DefaultValue Integration integration,
         @DefaultValue ShedLock shedlock) {
 
+    /**
+     * Checks these settings, and returns a builder that has them. It needs no application context.
+     *
+     * @param application the value of {@code spring.application.name}, for the default holder
+     * @param bundles is called only if {@code tenure.ssl.bundle} is set
+     */
+    public TenureBuilder toBuilder(@Nullable String application, Supplier<SslBundles> bundles) {
+        Arguments.require(!endpoints.isEmpty(), "set tenure.endpoints to the addresses of the members, such as db-1:2379");
+        TenureBuilder builder = Tenure.builder()
+                .endpoints(endpoints)
+                .requestTimeout(requestTimeout)
+                .sessionTtl(sessionTtl)
+                .reserveSessions(reserveSessions)
+                .holder(holder.isEmpty() ? Objects.requireNonNullElseGet(application, Program::name) + "@" + Program.host() : holder);
+        Arguments.require(user.isEmpty() == password.isEmpty(), "set both tenure.user and tenure.password");
+        if (!user.isEmpty()) {
+            builder.login(user, password);
+        }
+        ssl.configure(builder, bundles);
+        return builder;
+    }
+
     /** Omits the password. */
     @Override
     public String toString() {
@@ -52,7 +82,22 @@ public record TenureProperties(
      * @param certFile PEM file with the certificate of the client.
      * @param keyFile PEM file with the private key of the client.
      */
-    public record Ssl(@DefaultValue("") String bundle, @Nullable File caFile, @Nullable File certFile, @Nullable File keyFile) {}
+    public record Ssl(@DefaultValue("") String bundle, @Nullable File caFile, @Nullable File certFile, @Nullable File keyFile) {
+        private void configure(TenureBuilder builder, Supplier<SslBundles> bundles) {
+            Arguments.require((certFile == null) == (keyFile == null), "set both tenure.ssl.cert-file and tenure.ssl.key-file");
+            if (!bundle.isEmpty()) {
+                Arguments.require(caFile == null && certFile == null, "set either tenure.ssl.bundle or the PEM files, not both");
+                SslManagerBundle managers = bundles.get().getBundle(bundle).getManagers();
+                builder.trust(managers.getTrustManagerFactory()).identity(managers.getKeyManagerFactory());
+            }
+            if (caFile != null) {
+                builder.trust(caFile.toPath());
+            }
+            if (certFile != null && keyFile != null) {
+                builder.identity(certFile.toPath(), keyFile.toPath());
+            }
+        }
+    }
 
     /**
      * The defaults of {@link TenureLock}.
