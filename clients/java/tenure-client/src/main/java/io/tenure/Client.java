@@ -49,14 +49,16 @@ import org.jspecify.annotations.Nullable;
 final class Client implements Tenure {
     private final Core core;
     private final Loop loop;
+    private final long closeTimeout;
     private final Sessions sessions;
     /** A watch of the program can lag behind, and would then stop the progress of those for locks. */
     private final Watches watches;
     private final CacheCalls caches;
     private final WebStore webStore;
 
-    Client(Core core, GrantSpec session) {
+    Client(Core core, GrantSpec session, long closeTimeout) {
         this.core = core;
+        this.closeTimeout = closeTimeout;
         loop = core.loop;
         sessions = new Sessions(core, session);
         watches = new Watches(core.cluster);
@@ -289,6 +291,7 @@ final class Client implements Tenure {
 
     @Override
     public void close() {
+        core.work.stop(closeTimeout);
         core.cluster.close();
     }
 }

@@ -15,8 +15,19 @@ public interface DistributedLock {
     /** Returns the read side of this lock. Shared holders hold it together, and wait for earlier exclusive requests. */
     DistributedLock shared();
 
-    /** Returns a semaphore of this name. The first caller stores the number of permits, and all others must pass the same. */
+    /**
+     * Returns a semaphore of this name. The first caller stores the number of permits. All others must pass the same, or one that the
+     * semaphore had before a {@link #resize}. The stored number applies.
+     */
     DistributedLock permits(int permits);
+
+    /**
+     * Returns a semaphore that leaves no key when it is idle. It needs {@link #permits}, and cannot be resized. Callers with different
+     * numbers of permits exclude each other.
+     */
+    default DistributedLock ephemeral() {
+        throw new UnsupportedOperationException("this lock cannot be ephemeral");
+    }
 
     /** Returns a lock on further names too, up to 64 in all. It has one token. The order of the names cannot cause a deadlock. */
     DistributedLock and(String... names);
@@ -67,6 +78,20 @@ public interface DistributedLock {
 
     /** Returns a view that belongs to the locking thread, and is re-entrant. All views of a name on one client share their state. */
     ThreadLock asJavaLock();
+
+    /**
+     * Like {@link #asJavaLock}, but a thread may ask for more than it holds. Such a call fails instead of causing a deadlock:
+     * {@code tryLock} returns false before its timeout, and {@code lock} throws a {@link LockTimeoutException}.
+     *
+     * <p>An upgrade from shared to exclusive succeeds only if the thread is the only holder. The lock keeps its token, and stays exclusive
+     * until the last unlock.
+     *
+     * <p>A call for both held and new names waits for the new ones, unless someone waits for a lock of this thread. The names then have
+     * {@linkplain HeldLock#token(String) different tokens}, and {@link HeldLock#token()} returns the lowest.
+     */
+    default ThreadLock asUpgradableLock() {
+        return asJavaLock();
+    }
 
     /** Changes the stored number of permits of the semaphore. If it decreases, holders keep their permits until they release them. */
     default void resize(int permits) {

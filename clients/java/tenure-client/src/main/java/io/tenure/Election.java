@@ -27,6 +27,7 @@ public interface Election {
      * waits until that has ended, and campaigns again. If the work returns or throws for another reason, it resigns and does the same.
      *
      * <p>To stop it, interrupt the calling thread or close the client. Both interrupt the work, and this call waits until it has ended.
+     * Closing the client never hands the leadership over while the work runs: see {@link Tenure#close}.
      */
     void lead(String value, Work work) throws InterruptedException;
 

@@ -12,6 +12,14 @@ public interface HeldLock extends Held, AutoCloseable {
     /** Returns the fencing token. It is higher than that of every earlier holder. */
     long token();
 
+    /**
+     * Returns the fencing token for one of the lock's names. It differs from {@link #token()} only if the thread has acquired the names in
+     * {@linkplain DistributedLock#asUpgradableLock several calls}.
+     */
+    default long token(String name) {
+        return token();
+    }
+
     /** Returns another handle for this acquisition. The lock is released when all its handles are closed. */
     HeldLock reenter();
 
@@ -20,6 +28,21 @@ public interface HeldLock extends Held, AutoCloseable {
      * is cleared, unless another lock of the thread is lost too. Returns this handle.
      */
     HeldLock interruptOnLoss();
+
+    /**
+     * Declares that the calling thread works under this lock, until this handle or the result is closed. {@link Tenure#close} then
+     * interrupts the thread, and waits for it. If the work continues, the lock expires instead of being released.
+     *
+     * @throws ClosedException if the client is closing, unless this thread or this acquisition already has such work
+     */
+    default Subscription coverWork() {
+        return () -> {};
+    }
+
+    /** Like {@link #coverWork()}, but calls {@code stop} instead of interrupting the thread. */
+    default Subscription coverWork(Runnable stop) {
+        return () -> {};
+    }
 
     /** Returns the reason that was given to {@code tenure lock break} within the last minute, or null. */
     default @Nullable String breakReason() {

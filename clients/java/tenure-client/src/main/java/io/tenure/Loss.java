@@ -21,7 +21,9 @@ public final class Loss implements Serializable {
         /** This program has closed the client. */
         CLIENT_CLOSED("the client was closed"),
         /** This program has released the lock, or revoked the lease. Callbacks do not report this. */
-        RELEASED("this program has released it");
+        RELEASED("this program has released it"),
+        /** The client ran out of memory, and no longer renews what it held at that time. The lease exists until it expires. */
+        OUT_OF_MEMORY("the JVM ran out of memory");
 
         private final String text;
 

@@ -52,8 +52,11 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discover
     long metric(Metric metric);
 
     /**
-     * Reports all locks and leases of this client as lost, revokes them, and ends the threads. It waits for at most the request timeout.
-     * Without this call, others must wait for the TTL.
+     * Stops the work that the library runs, and releases all locks and leases. Without this call, others must wait for the TTL.
+     *
+     * <p>It first interrupts leader loops and annotated methods, and waits for at most the {@linkplain TenureBuilder#closeTimeout close
+     * timeout}. The client still works during that time. It never waits for its own caller. It then reports all locks and leases as lost,
+     * releases them within the request timeout, and ends the threads. A lock whose work still runs is not released, but expires.
      */
     @Override
     void close();

@@ -25,6 +25,7 @@ import org.jspecify.annotations.Nullable;
 public final class TenureBuilder {
     private String endpoints = "";
     private long requestTimeout = 5 * SECOND;
+    private long closeTimeout = 10 * SECOND;
     private long sessionTtlMillis = 10_000;
     private boolean reservesSessions;
     private @Nullable String holder;
@@ -36,7 +37,7 @@ public final class TenureBuilder {
 
     /**
      * Sets the addresses of all members, such as {@code db-1:2379} or {@code https://db-1:2379}. One text may have several, separated by
-     * commas. The default is the variable {@code TENURE_ENDPOINTS}.
+     * commas. The default is the system property {@code tenure.endpoints}, or else the variable {@code TENURE_ENDPOINTS}.
      */
     public TenureBuilder endpoints(String... endpoints) {
         return endpoints(Arrays.asList(Arguments.present("endpoints", endpoints)));
@@ -52,6 +53,12 @@ public final class TenureBuilder {
     /** Sets how long a request is tried. The default is 5 s. It does not limit the wait for a lock. */
     public TenureBuilder requestTimeout(Duration timeout) {
         requestTimeout = Arguments.positiveNanos("request timeout", timeout);
+        return this;
+    }
+
+    /** Sets how long {@link Tenure#close} waits for leader loops and annotated methods to stop. The default is 10 s. */
+    public TenureBuilder closeTimeout(Duration timeout) {
+        closeTimeout = Arguments.nanos("close timeout", timeout);
         return this;
     }
 
@@ -84,40 +91,49 @@ public final class TenureBuilder {
 
     /** Uses TLS, and trusts the CAs in a PEM file instead of those of the JVM. The file is read again for each connection. */
     public TenureBuilder trust(Path caFile) {
-        tls.caFile = Arguments.present("CA file", caFile);
+        tls.trust(caFile);
         return this;
     }
 
     /** Uses TLS, and trusts the CAs of an initialized factory, such as those in a key store. */
     public TenureBuilder trust(TrustManagerFactory factory) {
-        tls.trustManagers = Arguments.present("factory", factory);
-        tls.caFile = null;
+        tls.trust(factory);
+        return this;
+    }
+
+    /** Like {@link #trust(Path)}, with the content of the file, such as that of a resource in a jar. */
+    public TenureBuilder trustPem(byte[] caPem) {
+        tls.trust(caPem);
         return this;
     }
 
     /** Uses TLS with a client certificate in PEM files. They are read again for each connection, so their renewal needs no restart. */
     public TenureBuilder identity(Path certFile, Path keyFile) {
-        tls.certFile = Arguments.present("certificate file", certFile);
-        tls.keyFile = Arguments.present("key file", keyFile);
+        tls.identity(certFile, keyFile);
         return this;
     }
 
     /** Uses TLS with the client certificate of an initialized factory. */
     public TenureBuilder identity(KeyManagerFactory factory) {
-        tls.keyManagers = Arguments.present("factory", factory);
-        tls.certFile = null;
-        tls.keyFile = null;
+        tls.identity(factory);
+        return this;
+    }
+
+    /** Like {@link #identity(Path, Path)}, with the content of the files. */
+    public TenureBuilder identityPem(byte[] certPem, byte[] keyPem) {
+        tls.identity(certPem, keyPem);
         return this;
     }
 
     /** Checks the settings, and starts the client. It does not wait for a connection: {@link Tenure#ping} does. */
     public Tenure build() {
         requireUnsafe();
-        List<Endpoint> members = Endpoint.parseAll(endpoints.trim().isEmpty() ? System.getenv("TENURE_ENDPOINTS") : endpoints, tls);
+        String defaultEndpoints = System.getProperty(Endpoint.PROPERTY, System.getenv("TENURE_ENDPOINTS"));
+        List<Endpoint> members = Endpoint.parseAll(endpoints.trim().isEmpty() ? defaultEndpoints : endpoints, tls);
         String name = holder == null ? Program.nameAtHost() : holder;
         Cluster cluster = new Cluster(new Loop(), members, new Login(user, password), requestTimeout);
         GrantSpec session = GrantSpec.of(NewLease.newBuilder().setTtlMs(sessionTtlMillis).setReserved(reservesSessions));
-        return new Client(new Core(cluster, name), session);
+        return new Client(new Core(cluster, name), session, closeTimeout);
     }
 
     /** Protobuf needs {@code sun.misc.Unsafe}, and its own error does not say how to get it. */

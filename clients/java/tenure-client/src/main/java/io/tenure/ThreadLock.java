@@ -11,10 +11,11 @@ import java.util.concurrent.locks.Lock;
  *
  * <p>A thread can re-enter with some of the names that it has locked together, and a writer can lock the shared side. Each of these views
  * has its own count. The whole first acquisition stays until the last unlock, so a downgrade admits no other readers. A call for both held
- * and further names throws an {@link IllegalMonitorStateException}.
+ * and further names throws an {@link IllegalMonitorStateException}. {@link DistributedLock#asUpgradableLock} allows this, and upgrades.
  *
  * <p>A thread need not unlock a lock with a {@linkplain DistributedLock#expireAfter limit}. After the limit, its next call is a new
- * acquisition. The client forgets the old one a minute later.
+ * acquisition. The client forgets the old one a minute later. A re-entry can extend the limit, and never shortens it. A re-entry without
+ * a limit suspends the limit until its unlock.
  */
 public interface ThreadLock extends Lock {
     /**

@@ -71,6 +71,14 @@ class TlsTest {
     }
 
     @Test
+    void contentReplacesEarlierFiles() throws IOException {
+        TenureBuilder builder = client("missing.pem", "missing.key").trust(file("other-ca.pem"));
+        assertConnects(builder.trustPem(Files.readAllBytes(file("ca.pem")))
+                .identityPem(Files.readAllBytes(file("ec.pem")), Files.readAllBytes(file("ec.key"))));
+        assertThatThrownBy(builder.trustPem(new byte[0])::build).hasMessageContaining("the CA data has no certificate");
+    }
+
+    @Test
     void aWrongCaIsNamed() {
         assertFails(client("ec.pem", "ec.key").trust(file("other-ca.pem")), "is not signed by a trusted CA");
     }

@@ -23,8 +23,10 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
 /** Turns commands into calls of the library's public API. */
@@ -57,12 +59,15 @@ final class Driver {
             case "close" -> session().close();
             case "lock" -> reply.with("token", lock(command));
             case "enqueue" -> new Thread(() -> reportLock(command)).start();
+            case "readers" -> lockReaders(command);
+            case "resize" -> tenure.lock(command.name()).resize(command.count("permits"));
             case "reenter" -> reply.with("token", push(top(command).reenter()));
             case "unlock", "resign" -> stack(command.name()).pop().close();
             case "held" -> reply.with("held", top(command).isHeld());
             case "put" -> top(command).txn().put(command.text("key"), command.text("value")).commit();
             case "campaign" -> reply.with("token", push(session().election(command.name()).campaign(command.text("value"))));
             case "choose" -> ((Leadership) top(command)).chooseNext(command.text("value"));
+            case "lead" -> new Thread(new LeaderLoop(tenure, command)).start();
             case "observe" -> observe(command.name());
             case "grant" -> reply.with("ids", grant(command));
             case "revoke" -> lease(command.id("id")).revoke("");
@@ -75,6 +80,7 @@ final class Driver {
             case "set" -> tenure.put(command.text("key"), command.text("value"));
             case "set_expiring" -> tenure.put(command.text("key"), command.text("value"), command.millis("ttl_ms"));
             case "work" -> new Thread(new Worker(tenure, command)).start();
+            case "shutdown" -> tenure.close();
             default -> recipes.run(command, reply);
         }
         return reply;
@@ -122,9 +128,21 @@ final class Driver {
         if (command.has("permits")) {
             lock = lock.permits(command.count("permits"));
         }
+        if (command.isSet("ephemeral")) {
+            lock = lock.ephemeral();
+        }
         HeldLock held = command.has("timeout_ms") ? lock.acquire(command.millis("timeout_ms")) : lock.acquire();
         held.onLost(loss -> new Event("lock_lost").with("name", held.name()).with("at_ns", BootClock.nanos()).print());
         return push(held);
+    }
+
+    private void lockReaders(Command command) {
+        DistributedLock lock = session().lock(command.name()).shared();
+        try {
+            Stream.generate(lock::acquireAsync).limit(command.count("count")).toList().forEach(call -> push(call.join()));
+        } catch (CompletionException e) {
+            throw e.getCause() instanceof TenureException cause ? cause : e;
+        }
     }
 
     private void reportLock(Command command) {

@@ -9,6 +9,7 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.file.Path;
 import java.security.Security;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.Executor;
@@ -49,6 +50,9 @@ public final class Main {
         }
         if (flags.containsKey("--user")) {
             builder.login(flags.get("--user"), requireNonNull(flags.get("--password"), "--password is missing"));
+        }
+        if (flags.containsKey("--close-timeout-ms")) {
+            builder.closeTimeout(Duration.ofMillis(Long.parseLong(flags.get("--close-timeout-ms"))));
         }
         return builder.build();
     }

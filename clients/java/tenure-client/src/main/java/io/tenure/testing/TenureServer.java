@@ -1,9 +1,11 @@
 package io.tenure.testing;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.awaitility.Awaitility.await;
 
 import io.tenure.Tenure;
 import io.tenure.TenureException;
+import io.tenure.internal.net.Endpoint;
 import io.tenure.internal.runtime.Futures;
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -75,6 +77,16 @@ public final class TenureServer implements AutoCloseable {
     /** Returns the URL for clients. */
     public String endpoint() {
         return endpoint;
+    }
+
+    /**
+     * Makes this server the default of clients that this JVM builds from now on, also with Spring Boot. It sets the system property
+     * {@code tenure.endpoints}, which overrides {@code TENURE_ENDPOINTS}. The property stays after {@link #close}, so that a late client
+     * fails instead of reaching a real cluster. Earlier clients and child processes keep their endpoints. Returns this server.
+     */
+    public TenureServer useAsDefault() {
+        System.setProperty(Endpoint.PROPERTY, endpoint);
+        return this;
     }
 
     /** Returns a new client, which the caller must close. */

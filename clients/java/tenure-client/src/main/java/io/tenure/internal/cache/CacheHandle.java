@@ -98,7 +98,7 @@ final class CacheHandle implements Cache {
 
     /** The executor is also code of the program, so the loop does not call it. */
     private CompletableFuture<ByteString> load(Supplier<byte[]> loader, Executor executor) {
-        return Futures.done().thenComposeAsync(done -> CompletableFuture.supplyAsync(() -> {
+        return Futures.done().thenComposeAsync(done -> Futures.supply(() -> {
             ByteString value = ByteString.copyFrom(Arguments.present("result of the loader", loader.get()));
             Arguments.require(!value.equals(Fill.MARK), "the value \"\\0filling\" is reserved; return another one");
             return value;

@@ -27,7 +27,15 @@ public final class Ops {
     }
 
     public static Compare hasValue(ByteString key, ByteString value) {
-        return compare(key, Compare.CompareTarget.VALUE).setValue(value).build();
+        return allHaveValue(KeyRange.of(key), value);
+    }
+
+    public static Compare allHaveValue(KeyRange keyRange, ByteString value) {
+        return compare(keyRange.key, Compare.CompareTarget.VALUE).setRangeEnd(keyRange.end).setValue(value).build();
+    }
+
+    public static Compare noneCreatedAfter(KeyRange keyRange, long revision) {
+        return createdAt(keyRange, revision + 1).toBuilder().setResult(Compare.CompareResult.LESS).build();
     }
 
     public static Compare exists(ByteString key) {

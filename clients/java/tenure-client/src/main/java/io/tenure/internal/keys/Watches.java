@@ -261,7 +261,7 @@ public final class Watches implements Subscription {
                 return;
             }
             long answering = response.getHeader().getClusterId();
-            if (response.getCompactRevision() != 0 || (answering != 0 && answering != entry.clusterId)) {
+            if (entry.mayHaveGap || response.getCompactRevision() != 0 || (answering != 0 && answering != entry.clusterId)) {
                 fail(entry, new CompactedException("the changes after revision " + entry.reached + " are gone; read the keys again"));
             } else if (response.getCanceled()) {
                 TenureException error = requireNonNull(stream).errorOfWatch(response.getCancelReason());
@@ -280,7 +280,9 @@ public final class Watches implements Subscription {
                 long revision =
                         events.isEmpty() ? response.getHeader().getRevision() : events.get(events.size() - 1).getKv().getModRevision();
                 entry.reached = Math.max(entry.reached, revision);
+                entry.mayHaveGap = true;
                 entry.listener.changed(events, entry.reached);
+                entry.mayHaveGap = cluster.loop.isDamaged();
             }
         }
 
@@ -315,6 +317,8 @@ public final class Watches implements Subscription {
         final Listener listener;
         long reached;
         long idOnStream;
+        /** Says that an error, such as a full heap, has aborted the listener. */
+        boolean mayHaveGap;
 
         Entry(long id, KeyRange keyRange, long clusterId, long reached, Listener listener) {
             this.id = id;

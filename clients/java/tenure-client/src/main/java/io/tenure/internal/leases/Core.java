@@ -16,6 +16,7 @@ public final class Core {
     public final Renewer renewer;
     public final Revoker revoker;
     public final Grants grants;
+    public final RunningWork work = new RunningWork();
     public final String holder;
 
     public Core(Cluster cluster, String holder) {

@@ -49,6 +49,7 @@ public final class Grants {
         this.holder = holder;
         monitor = new LeaseMonitor(loop, calls, revoker);
         loop.execute(() -> loop.onClose(this::close));
+        loop.onRepair(inProgress::clear);
     }
 
     public @Nullable HeldLease find(long id) {
@@ -212,7 +213,7 @@ public final class Grants {
     private CompletableFuture<?> close() {
         for (HeldLease lease : held.values()) {
             lease.hold.lose(Loss.Kind.CLIENT_CLOSED);
-            if (lease.parent == null) {
+            if (!lease.hold.expiresAtClose() && (lease.parent == null || lease.parent.hold.expiresAtClose())) {
                 release(lease, "");
             }
         }

@@ -47,9 +47,11 @@ public final class Hold {
     private final AtomicReference<@Nullable Loss> loss = new AtomicReference<>();
     private final Set<Runnable> endListeners = new LinkedHashSet<>();
     private final Set<Runnable> riskListeners = new LinkedHashSet<>();
+    private final Subscription repair;
     /** The remaining time at which a lease is at risk. It is 0 for a hold that is not renewed itself. */
     private volatile long margin;
     private volatile String lastError = "";
+    private volatile boolean expiresAtClose;
     private Subscription timer = () -> {};
     private long timerDue = NONE;
     private boolean hasReportedRisk;
@@ -59,6 +61,7 @@ public final class Hold {
         this.subject = subject;
         this.isLock = isLock;
         this.parent = parent;
+        repair = loop.onRepair(this::giveUp);
         if (parent != null) {
             parent.untilEnd(ended, this::remaining);
         }
@@ -143,8 +146,21 @@ public final class Hold {
         timer.close();
         setRisk(false);
         ended.complete(loss());
-        new ArrayList<>(endListeners).forEach(Log::catching);
-        endListeners.clear();
+        for (Runnable listener : new ArrayList<>(endListeners)) {
+            Log.catching(listener);
+            if (loop.isDamaged()) {
+                // The repair continues with this listener.
+                return;
+            }
+            endListeners.remove(listener);
+        }
+        repair.close();
+    }
+
+    /** After memory ran out, the client cannot know whether the program still has this hold, or has tried to release it. */
+    private void giveUp() {
+        lose(Loss.Kind.OUT_OF_MEMORY);
+        announce();
     }
 
     /** Runs a task on the loop at the loss or release, unless the future is complete by then. */
@@ -211,6 +227,26 @@ public final class Hold {
             lastError = "";
             tick();
         }
+    }
+
+    /** Moves the time limit of a lock in either direction, unless it has passed. Any thread may call this. */
+    public void limit(long until) {
+        long end = deadline.get();
+        if (isHeld() && end != PASSED && deadline.compareAndSet(end, until)) {
+            loop.execute(this::tick);
+        }
+    }
+
+    /** Keeps the closing client from releasing this hold and its ancestors, because work still runs under it. */
+    void letExpireAtClose() {
+        expiresAtClose = true;
+        if (parent != null) {
+            parent.letExpireAtClose();
+        }
+    }
+
+    public boolean expiresAtClose() {
+        return expiresAtClose;
     }
 
     /** The loss will mention it. */

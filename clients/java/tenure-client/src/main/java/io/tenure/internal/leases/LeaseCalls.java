@@ -60,6 +60,7 @@ public final class LeaseCalls {
 
     public LeaseCalls(Cluster cluster) {
         this.cluster = cluster;
+        cluster.loop.onRepair(() -> preparation = Futures.done());
     }
 
     private static Rpc<GrantRequest, GrantResponse> grantMethod(String name) {

@@ -42,6 +42,7 @@ final class LeaseMonitor {
         this.loop = loop;
         this.calls = calls;
         this.revoker = revoker;
+        loop.onRepair(() -> timerDue = Long.MAX_VALUE);
     }
 
     void add(HeldLease child) {

@@ -50,6 +50,7 @@ public final class Renewer {
         this.cluster = cluster;
         this.calls = calls;
         loop = cluster.loop;
+        loop.onRepair(() -> timerDue = Long.MAX_VALUE);
     }
 
     /** Returns the longest time from a request to the next renewal. */

@@ -31,6 +31,10 @@ public final class Revoker {
     public Revoker(Loop loop, LeaseCalls calls) {
         this.loop = loop;
         this.calls = calls;
+        loop.onRepair(() -> {
+            unanswered.clear();
+            flush();
+        });
     }
 
     /** Returns the result of the first request. */

@@ -31,14 +31,19 @@ final class AcquireTimeout {
         isOver = timeout == 0;
         if (timeout < Clock.FOREVER) {
             loop.unless(call, timeout, () -> {
-                isOver = true;
-                if (blocker != null) {
-                    exhausted.complete(blocker.get());
-                }
+                stopWaiting();
                 // The error of the first request comes a little earlier, and names the cause.
                 loop.unless(call, cluster.timeout + 100 * MILLISECOND - timeout, () -> exhausted.complete(outage != null ? outage
                         : new UnavailableException("the cluster did not answer in time; check that a majority of the members runs")));
             });
+        }
+    }
+
+    /** Ends the wait for other holders, as the timeout does. */
+    void stopWaiting() {
+        isOver = true;
+        if (blocker != null) {
+            exhausted.complete(blocker.get());
         }
     }
 

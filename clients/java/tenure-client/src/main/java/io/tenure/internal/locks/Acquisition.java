@@ -2,24 +2,21 @@ package io.tenure.internal.locks;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static java.util.Objects.requireNonNull;
+import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import com.google.protobuf.ByteString;
 import io.tenure.Loss;
 import io.tenure.PermissionException;
 import io.tenure.UnavailableException;
-import io.tenure.etcd.TxnRequest;
-import io.tenure.internal.keys.KeyRange;
-import io.tenure.internal.keys.Ops;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.leases.Hold;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.net.PendingAttempts;
-import io.tenure.internal.net.Rpc;
-import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
+import java.util.Collections;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
 /** One caller's pass through the queue of a lock: it enters the queue, waits, holds the lock, and leaves. */
@@ -30,7 +27,8 @@ final class Acquisition {
     final Core core;
     final Hold hold;
     final LockSpec spec;
-    long acquiredAt;
+    /** When a lock with a limit is lost. */
+    volatile long expiresAt;
 
     private final Session session;
     private final LocalQueues.QueueSlot slot;
@@ -43,7 +41,7 @@ final class Acquisition {
         this.spec = spec;
         core = session.core;
         hold = session.lease.hold.newLock(spec.name());
-        slot = session.localQueues.join(spec.names);
+        slot = session.localQueues.join(spec);
     }
 
     /** Call this only after the caller has entered the queue. */
@@ -51,8 +49,20 @@ final class Acquisition {
         return requireNonNull(claim);
     }
 
+    /** Any thread may call this. */
+    void expireAt(long time) {
+        expiresAt = time;
+        hold.limit(time);
+    }
+
+    /** Says whether another caller of the session waits for this one's key, and so has no claim yet. */
+    boolean hasLocalWaiters() {
+        return slot.hasWaitersForKey();
+    }
+
     /** Completes when the lock is held. After an error, it leaves the queue. */
     CompletableFuture<Acquisition> take(AcquireTimeout acquireTimeout) {
+        session.add(this);
         CompletableFuture<Void> holds = new CompletableFuture<>();
         hold.untilEnd(holds, () -> holds.completeExceptionally(hold.error()));
         Futures.onFailure(holds, error -> hold.lose(Loss.Kind.RELEASED));
@@ -62,7 +72,7 @@ final class Acquisition {
                 .thenCompose(admitted -> enter(acquireTimeout));
         entry = entered;
         Futures.forward(entered.thenCompose(position -> {
-            slot.entered(hold);
+            slot.entered(hold, position.blockers.isEmpty() ? claim().freePermitCount : 0);
             claim().guard();
             return new Wait(claim(), acquireTimeout, spec.isExclusive()).from(position);
         }), holds);
@@ -80,12 +90,11 @@ final class Acquisition {
     private CompletableFuture<QueuePosition> enter(AcquireTimeout acquireTimeout) {
         noteContenders(acquireTimeout);
         return acquireTimeout.persist(hold::check, this::agreeOnPermits)
-                .thenCompose(agreed -> acquireTimeout.persist(hold::check, this::owner))
-                .thenCompose(owner -> {
+                .thenCompose(permits -> acquireTimeout.persist(hold::check, this::owner).thenCompose(owner -> {
                     claim = new Claim(core, owner, spec, hold, session.hasManyPendingEntries());
-                    return acquireTimeout.persist(
-                            hold::check, () -> claim().token != 0 ? claim().readPosition() : claim().enter(acquireTimeout.isOver()));
-                });
+                    return acquireTimeout.persist(hold::check,
+                            () -> claim().token != 0 ? claim().readPosition() : claim().enter(permits, acquireTimeout.isOver()));
+                }));
     }
 
     private CompletableFuture<HeldLease> owner() {
@@ -95,20 +104,12 @@ final class Acquisition {
         });
     }
 
-    /** Stores the number of permits, or compares it with the stored one. */
-    private CompletableFuture<Void> agreeOnPermits() {
-        if (spec.permits == 0) {
-            return Futures.done();
+    /** Returns the number of permits for each name. */
+    private CompletableFuture<List<Long>> agreeOnPermits() {
+        if (!spec.isResizable()) {
+            return completedFuture(Collections.nCopies(spec.names.size(), (long) spec.permits));
         }
-        return Futures.all(spec.names.stream().map(name -> core.cluster.call(Rpc.TXN, TxnRequest.newBuilder()
-                .addCompare(Ops.createdAt(KeyRange.of(name), 0))
-                .addSuccess(Ops.put(name, Queues.number(spec.permits), 0))
-                .addFailure(Ops.read(name))
-                .build()).thenAccept(response -> {
-                    long stored = response.getSucceeded() ? spec.permits : Queues.numberIn(Ops.found(response, 0));
-                    Arguments.require(stored == spec.permits, "the semaphore " + Arguments.quote(name) + " has " + stored
-                            + " permits, not " + spec.permits + "; use the same number, or resize it");
-                })).collect(Collectors.toList()));
+        return Futures.values(spec.names.stream().map(name -> session.storedPermits.agree(name, spec.permits)));
     }
 
     /**
@@ -130,6 +131,7 @@ final class Acquisition {
         Claim own = claim;
         if (own == null) {
             slot.leave(true);
+            session.remove(this);
             first.complete(true);
             return;
         }
@@ -143,6 +145,7 @@ final class Acquisition {
             return error instanceof UnavailableException || session.lease.hold.isHeld();
         }).whenComplete((wasThere, error) -> {
             slot.leave(error == null && wasThere && own.entries.isSettled());
+            session.remove(this);
             first.complete(wasThere);
         });
     }

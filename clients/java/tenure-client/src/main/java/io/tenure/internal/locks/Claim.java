@@ -54,6 +54,8 @@ final class Claim {
     final PendingAttempts entries = new PendingAttempts();
     /** The create revision of the keys, or 0 while that is unknown. */
     long token;
+    /** How many permits were left for later claims when this one entered. */
+    long freePermitCount;
 
     private final boolean entersWithId;
     private boolean wasTurnedAway;
@@ -70,16 +72,18 @@ final class Claim {
     /**
      * Creates the keys unless they exist.
      *
+     * @param permits has the number of permits for each name, or zeros
      * @param onlyIfEmpty fails instead of queuing. Callers that try again and again would otherwise keep the queue from ever being empty.
      */
-    CompletableFuture<QueuePosition> enter(boolean onlyIfEmpty) {
+    CompletableFuture<QueuePosition> enter(List<Long> permits, boolean onlyIfEmpty) {
+        freePermitCount = Collections.min(permits) - 1;
         TxnRequest.Builder txn = TxnRequest.newBuilder();
         for (int i = 0; i < keys.size(); i++) {
             ByteString name = spec.names.get(i);
             txn.addCompare(Ops.createdAt(onlyIfEmpty ? Queues.keyRange(name) : KeyRange.of(keys.get(i)), 0));
             txn.addSuccess(Queues.readLatest(name, 0, 1));
             if (onlyIfEmpty) {
-                txn.addFailure(Queues.readLatest(name, 0, Math.max(spec.permits, 1)));
+                txn.addFailure(Queues.readLatest(name, 0, Math.max(permits.get(i), 1)));
             }
         }
         keys.forEach(key -> txn.addSuccess(Ops.put(key, spec.value, owner.id)).addFailure(Ops.read(key)));
@@ -88,7 +92,7 @@ final class Claim {
             throw gone();
         }).thenCompose(response -> {
             if (!response.getSucceeded()) {
-                return enterAfterRefusal(response);
+                return enterAfterRefusal(permits, response);
             }
             token = response.getHeader().getRevision();
             return positionFromLatest(response);
@@ -103,7 +107,7 @@ final class Claim {
                 inOwnCluster(connection -> connection.send(Rpc.TXN.withWriteId(id), txn, core.cluster.timeout)), !id.isEmpty()));
     }
 
-    private CompletableFuture<QueuePosition> enterAfterRefusal(TxnResponse response) {
+    private CompletableFuture<QueuePosition> enterAfterRefusal(List<Long> permits, TxnResponse response) {
         List<KeyValue> own = new ArrayList<>();
         for (int i = 0; i < keys.size(); i++) {
             own.addAll(Ops.found(response, response.getResponsesCount() - keys.size() + i));
@@ -114,14 +118,14 @@ final class Claim {
             return readPosition();
         } else if (!own.isEmpty()) {
             // They are left from another call. Later claims may hold the lock because of their kind, so they must not change in place.
-            return deleteAll(own).thenCompose(deleted -> enter(false));
+            return deleteAll(own).thenCompose(deleted -> enter(permits, false));
         }
         QueuePosition blocked = firstBlocker(response);
         if (blocked == null && spec.permits > 0) {
-            blocked = positionAmongPermits(response, i -> spec.permits);
+            blocked = positionAmongPermits(response, permits::get);
         }
         if (blocked == null || blocked.blockers.isEmpty()) {
-            return enter(false);
+            return enter(permits, false);
         }
         wasTurnedAway = entries.sentCount() == 1;
         throw Queues.blockedBy(blocked.name, blocked.blockers.get(0));
@@ -153,18 +157,35 @@ final class Claim {
             return completedFuture(blocked);
         }
         boolean isFirst = response.getResponsesList().stream().allMatch(op -> op.getResponseRange().getKvsCount() == 0);
-        return isFirst ? completedFuture(holding(response)) : readWholeQueue();
+        if (isFirst) {
+            return completedFuture(holding(response));
+        }
+        return spec.isShared() ? positionAmongReaders() : readWholeQueue();
+    }
+
+    /** Usually, all claims are shared. The server can check that, so that N readers do not each read N keys. */
+    private CompletableFuture<QueuePosition> positionAmongReaders() {
+        TxnRequest.Builder txn = ifClaimExists().addSuccess(linearizingRead());
+        spec.names.forEach(name -> txn.addCompare(Ops.allHaveValue(Queues.keyRange(name), spec.value)));
+        return core.cluster.call(attempt(txn.build()))
+                .thenCompose(response -> response.getSucceeded() ? completedFuture(holding(response)) : readWholeQueue());
+    }
+
+    /** Without a read, a transaction that only compares would not be linearizable. */
+    private RequestOp linearizingRead() {
+        return Ops.read(KeyRange.of(keys.get(0)).range().setCountOnly(true));
     }
 
     private CompletableFuture<QueuePosition> readWholeQueue() {
         List<RequestOp> reads = readAhead(0);
-        if (spec.permits > 0) {
+        if (spec.isResizable()) {
             spec.names.forEach(name -> reads.add(Ops.read(name)));
         }
         return ifClaimExists(reads).thenApply(response -> {
             QueuePosition blocked = firstBlocker(response);
-            IntToLongFunction stored = i -> Math.max(Queues.numberIn(Ops.found(response, keys.size() + i)), 1);
-            return blocked != null ? blocked : spec.permits > 0 ? positionAmongPermits(response, stored) : holding(response);
+            IntToLongFunction permits =
+                    i -> spec.isEphemeral ? spec.permits : Math.max(Queues.numberIn(Ops.found(response, keys.size() + i)), 1);
+            return blocked != null ? blocked : spec.permits > 0 ? positionAmongPermits(response, permits) : holding(response);
         });
     }
 
@@ -190,6 +211,7 @@ final class Claim {
             long permits = permitsOfName.applyAsLong(i);
             List<KeyValue> nearest =
                     Ops.found(response, i).stream().filter(kv -> Queues.isClaim(name, kv)).limit(permits).collect(Collectors.toList());
+            freePermitCount = Math.min(freePermitCount, permits - nearest.size() - 1);
             if (nearest.size() == permits) {
                 return new QueuePosition(response.getHeader().getRevision(), name, nearest);
             }
@@ -222,8 +244,7 @@ final class Claim {
 
     /** Continues after a watch that was compacted or refused. */
     private void guardAgain() {
-        // Without a read, the transaction would not be linearizable.
-        List<RequestOp> read = Collections.singletonList(Ops.read(KeyRange.of(keys.get(0)).range().setCountOnly(true)));
+        List<RequestOp> read = Collections.singletonList(linearizingRead());
         core.loop.unless(hold.ended, GUARD_PAUSE, () -> Futures.when(
                 ifClaimExists(read), response -> guardAfter(response.getHeader().getRevision()), error -> guardAgain()));
     }
@@ -240,7 +261,8 @@ final class Claim {
                 txn.addFailure(Ops.nested(Ops.deleteIfCreatedAt(key, token)));
             }
         }
-        return core.cluster.call(deletions.track(attempt(txn.build()))).thenApply(left -> left.getSucceeded() || deletions.sentCount() > 1);
+        return core.cluster.cleanUp(deletions.track(attempt(txn.build())))
+                .thenApply(left -> left.getSucceeded() || deletions.sentCount() > 1);
     }
 
     private CompletableFuture<Boolean> leaveWithoutToken() {

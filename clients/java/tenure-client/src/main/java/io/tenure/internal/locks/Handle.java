@@ -7,20 +7,25 @@ import io.tenure.Txn;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
 import io.tenure.internal.keys.TxnBuilder;
+import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.Hold;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Loop;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 
 /** What the handles for leases and locks have in common. Any thread may use a handle. */
 abstract class Handle implements Held {
     final Loop loop;
     final Hold hold;
+    /** Runs the callbacks of the program for this hold. */
+    final Executor alarms;
 
-    Handle(Loop loop, Hold hold) {
-        this.loop = loop;
+    Handle(Core core, Hold hold) {
+        loop = core.loop;
+        alarms = task -> core.loop.alarms().execute(() -> core.work.runCallback(hold, task));
         this.hold = hold;
     }
 
@@ -57,12 +62,12 @@ abstract class Handle implements Held {
 
     @Override
     public Subscription onAtRisk(Runnable callback) {
-        return hold.onAtRisk(loop.alarms(), Arguments.present("callback", callback));
+        return hold.onAtRisk(alarms, Arguments.present("callback", callback));
     }
 
     @Override
     public Subscription onLost(Consumer<? super Loss> callback) {
-        return hold.onLost(loop.alarms(), Arguments.present("callback", callback));
+        return hold.onLost(alarms, Arguments.present("callback", callback));
     }
 
     @Override

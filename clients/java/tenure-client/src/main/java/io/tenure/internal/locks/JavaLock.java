@@ -1,88 +1,164 @@
 package io.tenure.internal.locks;
 
-import static java.util.concurrent.TimeUnit.NANOSECONDS;
+import static java.util.concurrent.CompletableFuture.completedFuture;
 
-import io.tenure.DistributedLock;
+import com.google.protobuf.ByteString;
 import io.tenure.HeldLock;
+import io.tenure.LockTimeoutException;
 import io.tenure.ThreadLock;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Blocking;
-import java.time.Duration;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Loop;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
-import org.jspecify.annotations.Nullable;
+import java.util.function.Function;
+import java.util.stream.Collectors;
 
 /** A lock with the rules of {@link ReentrantLock}. Its state is in {@link ThreadOwners}, so all views of a name agree. */
 final class JavaLock implements ThreadLock {
-    private final DistributedLock lock;
-    private final LockSpec spec;
+    private final Sessions sessions;
+    private final Loop loop;
     private final ThreadOwners owners;
+    private final LockSpec spec;
+    /** Allows a thread to ask for more than it holds: the exclusive side, or further names. */
+    private final boolean isUpgradable;
 
-    JavaLock(DistributedLock lock, LockSpec spec, ThreadOwners owners) {
-        this.lock = lock;
+    JavaLock(Sessions sessions, LockSpec spec, boolean isUpgradable) {
+        spec.validate();
+        this.sessions = sessions;
         this.spec = spec;
-        this.owners = owners;
+        this.isUpgradable = isUpgradable;
+        loop = sessions.core.loop;
+        owners = sessions.owners;
     }
 
     @Override
     public void lock() {
-        if (!reenter()) {
-            own(Blocking.join(lock.acquireAsync()));
-        }
+        lockWithin(Clock.FOREVER);
     }
 
     @Override
     public void lockInterruptibly() throws InterruptedException {
-        tryLock(Long.MAX_VALUE, NANOSECONDS);
+        lockInterruptiblyWithin(Clock.FOREVER);
     }
 
     @Override
     public boolean tryLock() {
-        return reenter() || own(lock.tryAcquire());
+        try {
+            lockWithin(0);
+            return true;
+        } catch (LockTimeoutException e) {
+            return false;
+        }
     }
 
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
-        Duration timeout = Duration.ofNanos(Arguments.present("unit", unit).toNanos(Math.max(time, 0)));
-        if (Thread.interrupted()) {
-            throw new InterruptedException();
-        }
-        return reenter() || own(lock.tryAcquire(timeout));
-    }
-
-    private boolean reenter() {
-        ThreadOwners.Owned owned = owners.find(spec, found -> !found.isOverdue());
-        if (owned == null) {
+        try {
+            lockInterruptiblyWithin(Math.min(Arguments.present("unit", unit).toNanos(Math.max(time, 0)), Clock.FOREVER));
+            return true;
+        } catch (LockTimeoutException e) {
             return false;
         }
-        owned.lock.check();
-        if (!owned.spec.isExclusive() && !owned.spec.value.equals(spec.value)) {
-            throw new IllegalMonitorStateException("this thread shares " + lock + ", and would wait for itself; unlock it first");
-        }
-        if (!owned.spec.names.containsAll(spec.names)) {
-            throw new IllegalMonitorStateException(
-                    "this thread holds only some names of " + lock + ", and could wait for itself; lock all names in the first call");
-        }
-        owned.enter(spec);
-        return true;
     }
 
-    private boolean own(@Nullable HeldLock held) {
-        if (held != null) {
-            owners.add(new ThreadOwners.Owned(held, spec));
+    private void lockWithin(long timeout) {
+        List<OwnedLock> parts = heldParts();
+        enter(parts, Blocking.join(acquireRest(parts, timeout)));
+    }
+
+    private void lockInterruptiblyWithin(long timeout) throws InterruptedException {
+        List<OwnedLock> parts = heldParts();
+        enter(parts, Blocking.await(() -> acquireRest(parts, timeout)));
+    }
+
+    /** Returns the thread's acquisitions that have names of this lock. */
+    private List<OwnedLock> heldParts() {
+        return owners.find(spec, owned -> !owned.isOverdueBy(0));
+    }
+
+    /** Upgrades the held parts, and acquires the other names. The result is empty if there are none. */
+    private CompletableFuture<Optional<LockHandle>> acquireRest(List<OwnedLock> parts, long timeout) {
+        if (parts.isEmpty()) {
+            return submit(cancelled -> LockCall.run(sessions, spec, timeout, cancelled));
         }
-        return held != null;
+        parts.forEach(this::checkReentry);
+        List<ByteString> missing = new ArrayList<>(spec.names);
+        for (OwnedLock part : parts) {
+            missing.removeAll(part.spec.names);
+            for (ByteString name : part.namesToUpgrade(spec)) {
+                Blocking.join(loop.submit(() -> Upgrade.run(part.lock.acquisition.claim(), name)));
+                part.upgradedNames.add(name);
+            }
+        }
+        if (missing.isEmpty()) {
+            return completedFuture(Optional.empty());
+        }
+        List<Acquisition> held = owners.acquisitions();
+        return submit(cancelled -> DeadlockGuard.run(loop, new LockCall(sessions, spec.withNames(missing), timeout, cancelled), held));
+    }
+
+    private CompletableFuture<Optional<LockHandle>> submit(Function<CompletableFuture<Void>, CompletableFuture<Acquisition>> call) {
+        return loop.submit(cancelled -> call.apply(cancelled).thenApply(acquisition -> Optional.of(new LockHandle(acquisition))),
+                unseen -> unseen.ifPresent(LockHandle::discard));
+    }
+
+    private void checkReentry(OwnedLock part) {
+        part.lock.check();
+        if (!isUpgradable && !part.namesToUpgrade(spec).isEmpty()) {
+            throw new IllegalMonitorStateException(
+                    "this thread shares " + this + ", and would wait for itself; unlock it first, or use asUpgradableLock()");
+        }
+        if (!isUpgradable && !part.spec.names.containsAll(spec.names)) {
+            throw new IllegalMonitorStateException("this thread holds only some names of " + this
+                    + ", and could wait for itself; lock all names in the first call, or use asUpgradableLock()");
+        }
+    }
+
+    private void enter(List<OwnedLock> parts, Optional<LockHandle> rest) {
+        try {
+            OwnedLock added = rest.isPresent() ? new OwnedLock(rest.get()) : null;
+            if (added != null) {
+                parts.add(added);
+            }
+            HeldLock held = parts.size() == 1 ? parts.get(0).lock
+                    : new CombinedLock(spec.name().toStringUtf8(), parts.stream().map(part -> part.lock).collect(Collectors.toList()));
+            parts.forEach(part -> part.enter(spec, held));
+            if (added != null) {
+                owners.add(added);
+            }
+        } catch (Error e) {
+            loop.noteError(e);
+            throw e;
+        }
     }
 
     @Override
     public void unlock() {
-        ThreadOwners.Owned owned = owned();
-        if (owned.leave(spec)) {
-            owned.lock.check();
-        } else {
-            owners.remove(owned);
-            owned.lock.close();
+        try {
+            CombinedLock.closeAll(lockedParts(), this::leave);
+        } catch (Error e) {
+            loop.noteError(e);
+            throw e;
+        }
+    }
+
+    private void leave(OwnedLock part) {
+        if (!part.leave(spec)) {
+            owners.remove(part);
+            part.lock.close();
+            return;
+        }
+        try {
+            part.lock.check();
+        } finally {
+            part.applyLimit();
         }
     }
 
@@ -93,26 +169,25 @@ final class JavaLock implements ThreadLock {
 
     @Override
     public int holdCount() {
-        ThreadOwners.Owned owned = find();
-        return owned == null ? 0 : owned.count(spec);
+        return find().stream().mapToInt(part -> part.count(spec)).max().orElse(0);
     }
 
     @Override
     public HeldLock held() {
-        return owned().lock;
+        return lockedParts().get(0).held(spec);
     }
 
-    private ThreadOwners.@Nullable Owned find() {
+    private List<OwnedLock> find() {
         return owners.find(spec, owned -> owned.count(spec) > 0);
     }
 
-    private ThreadOwners.Owned owned() {
-        ThreadOwners.Owned owned = find();
-        if (owned == null) {
+    private List<OwnedLock> lockedParts() {
+        List<OwnedLock> parts = find();
+        if (parts.isEmpty()) {
             throw new IllegalMonitorStateException(
-                    "this thread has not locked " + lock + "; to pass a lock between threads, use acquire()");
+                    "this thread has not locked " + this + "; to pass a lock between threads, use acquire()");
         }
-        return owned;
+        return parts;
     }
 
     @Override
@@ -122,6 +197,6 @@ final class JavaLock implements ThreadLock {
 
     @Override
     public String toString() {
-        return lock.toString();
+        return "the lock " + Arguments.quote(spec.name());
     }
 }

@@ -15,7 +15,6 @@ import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Feed;
 import io.tenure.internal.runtime.Futures;
 import java.util.Collection;
-import java.util.Comparator;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -24,7 +23,6 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
-import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
 /** Follows the queue of an election, and tells a listener of the program who leads. It skips leaders whose history was compacted. */
@@ -58,12 +56,7 @@ final class LeaderFeed implements Watches.Listener {
     }
 
     static @Nullable Leader leaderIn(ByteString name, RangeResponse queue) {
-        return first(claimsIn(name, queue));
-    }
-
-    private static List<KeyValue> claimsIn(ByteString name, RangeResponse queue) {
-        return queue.getKvsList().stream().filter(kv -> Queues.isClaim(name, kv))
-                .sorted(Comparator.comparingLong(KeyValue::getCreateRevision)).collect(Collectors.toList());
+        return first(Queues.claimsIn(name, queue));
     }
 
     private static @Nullable Leader first(Collection<KeyValue> claims) {
@@ -77,7 +70,7 @@ final class LeaderFeed implements Watches.Listener {
 
     private void replace(RangeResponse queue) {
         claims.clear();
-        claimsIn(name, queue).forEach(kv -> claims.put(kv.getKey(), kv));
+        Queues.claimsIn(name, queue).forEach(kv -> claims.put(kv.getKey(), kv));
         clusterId = queue.getHeader().getClusterId();
         reached = queue.getHeader().getRevision();
     }
@@ -100,7 +93,7 @@ final class LeaderFeed implements Watches.Listener {
         Subscription checked = watch;
         Set<KeyValue> known = new HashSet<>(claims.values());
         core.store.read(Queues.keyRange(name).range().setRevision(reached)).whenComplete((queue, error) -> {
-            if (Objects.equals(watch, checked) && (error != null || !known.equals(new HashSet<>(claimsIn(name, queue))))) {
+            if (Objects.equals(watch, checked) && (error != null || !known.equals(new HashSet<>(Queues.claimsIn(name, queue))))) {
                 reload();
             }
         });

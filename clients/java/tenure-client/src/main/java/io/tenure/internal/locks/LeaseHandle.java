@@ -42,7 +42,7 @@ public final class LeaseHandle extends Handle implements Lease {
     }
 
     private LeaseHandle(Session session, AtomicBoolean isWanted) {
-        super(session.core.loop, session.lease.hold);
+        super(session.core, session.lease.hold);
         this.isWanted = isWanted;
         core = session.core;
         lease = session.lease;
@@ -151,9 +151,14 @@ public final class LeaseHandle extends Handle implements Lease {
 
     @Override
     public CompletableFuture<Void> revokeAsync(String reason) {
-        Arguments.shortText("reason", reason);
-        isWanted.set(false);
-        hold.lose(Loss.Kind.RELEASED);
+        try {
+            Arguments.shortText("reason", reason);
+            isWanted.set(false);
+            hold.lose(Loss.Kind.RELEASED);
+        } catch (Error e) {
+            loop.noteError(e);
+            throw e;
+        }
         // Unlike a submitted operation, this also runs if the client is closed right after this call.
         CompletableFuture<Void> released = new CompletableFuture<>();
         loop.execute(() -> Futures.forward(core.grants.release(lease, reason), released));

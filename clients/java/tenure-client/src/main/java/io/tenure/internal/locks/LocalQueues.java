@@ -10,7 +10,6 @@ import io.tenure.internal.leases.Hold;
 import io.tenure.v1.NewLease;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.Deque;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
@@ -23,7 +22,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * Orders the callers of one session that want the same lock. They enter the lock's queue in the cluster one at a time, in the order of
- * their calls.
+ * their calls. Only consecutive readers, and callers that find free permits, enter together.
  *
  * <p>Each caller needs its own claim: a key NAME/LEASE in that queue. The first caller uses the lease of the session, and each further one
  * gets a child lease. If the cluster grants no child leases, the callers wait for the session's key instead.
@@ -46,13 +45,13 @@ final class LocalQueues {
         sharesSessionKeys = true;
     }
 
-    QueueSlot join(List<ByteString> names) {
-        return new QueueSlot(names.stream().map(name -> queues.computeIfAbsent(name, LocalQueue::new)).collect(Collectors.toList()));
+    QueueSlot join(LockSpec spec) {
+        return new QueueSlot(spec);
     }
 
     /** Takes the session's key for a name without waiting, or returns null if it is in use. */
     @Nullable QueueSlot tryTakeKey(ByteString name) {
-        QueueSlot slot = join(Collections.singletonList(name));
+        QueueSlot slot = join(new LockSpec(name, ByteString.EMPTY));
         if (slot.areKeysFree()) {
             slot.useKeys(true);
             return slot;
@@ -63,6 +62,9 @@ final class LocalQueues {
 
     private static final class LocalQueue {
         final ByteString name;
+        /** The callers that may not enter yet. */
+        final Set<QueueSlot> waiting = new LinkedHashSet<>();
+        /** The callers whose claims are being created. These claims all have the same value. */
         final Set<QueueSlot> entering = new LinkedHashSet<>();
         /** What the callers that wait to enter do when the next claim is in the queue. */
         final Map<QueueSlot, Runnable> onNextEntry = new HashMap<>();
@@ -70,10 +72,20 @@ final class LocalQueues {
         /** The claims that are in the queue. */
         final Set<Hold> queued = new LinkedHashSet<>();
         int slotCount;
+        /** How many waiting callers would get a permit, so that their order does not matter. */
+        long freePermitCount;
         boolean isKeyInUse;
 
         LocalQueue(ByteString name) {
             this.name = name;
+        }
+
+        boolean admits(QueueSlot slot) {
+            if (!waiting.iterator().next().equals(slot)) {
+                return false;
+            }
+            boolean mayJoin = slot.spec.isShared() || (slot.spec.permits > 0 && freePermitCount > 0);
+            return entering.isEmpty() || (mayJoin && entering.iterator().next().spec.value.equals(slot.spec.value));
         }
     }
 
@@ -82,13 +94,15 @@ final class LocalQueues {
         /** Without child leases, as on etcd, callers take turns with the keys of the session. */
         final boolean mayUseChild = !sharesSessionKeys && !core.calls.isEtcd();
 
+        private final LockSpec spec;
         private final List<LocalQueue> own;
         private final CompletableFuture<Void> admitted = new CompletableFuture<>();
         private boolean usesKeys;
         private @Nullable HeldLease child;
 
-        private QueueSlot(List<LocalQueue> own) {
-            this.own = own;
+        private QueueSlot(LockSpec spec) {
+            this.spec = spec;
+            own = spec.names.stream().map(name -> queues.computeIfAbsent(name, LocalQueue::new)).collect(Collectors.toList());
             own.forEach(queue -> queue.slotCount++);
         }
 
@@ -98,10 +112,14 @@ final class LocalQueues {
                     .map(queue -> queue.name).findAny().orElse(null);
         }
 
+        boolean hasWaitersForKey() {
+            return usesKeys && own.stream().flatMap(queue -> queue.waiting.stream()).anyMatch(slot -> !slot.mayUseChild);
+        }
+
         /** Waits for the earlier callers to enter, or for the end of the hold. The task runs when the next of them has entered. */
         CompletableFuture<Void> admission(Hold hold, Runnable onContender) {
             for (LocalQueue queue : own) {
-                queue.entering.add(this);
+                queue.waiting.add(this);
                 queue.onNextEntry.put(this, onContender);
             }
             admitIfFirst();
@@ -110,13 +128,19 @@ final class LocalQueues {
         }
 
         private void admitIfFirst() {
-            if (admitted.isDone() || !own.stream().allMatch(queue -> queue.entering.iterator().next().equals(this))) {
+            if (admitted.isDone() || !own.stream().allMatch(queue -> queue.admits(this))) {
                 return;
             }
             if (areKeysFree()) {
                 useKeys(true);
             }
             if (usesKeys || mayUseChild) {
+                for (LocalQueue queue : own) {
+                    queue.waiting.remove(this);
+                    queue.entering.add(this);
+                    queue.freePermitCount = spec.permits > 0 ? queue.freePermitCount - 1 : 0;
+                    wakeFirst(queue);
+                }
                 admitted.complete(null);
             }
         }
@@ -135,11 +159,14 @@ final class LocalQueues {
         }
 
         /** Notes that the claim is in the queue. */
-        void entered(Hold hold) {
+        void entered(Hold hold, long freePermitCount) {
             own.forEach(queue -> queue.queued.add(hold));
             hold.ended.thenRun(() -> own.forEach(queue -> queue.queued.remove(hold)));
             admitNext();
             for (LocalQueue queue : own) {
+                if (queue.entering.isEmpty()) {
+                    queue.freePermitCount = queue.waiting.isEmpty() ? 0 : freePermitCount;
+                }
                 if (hold.isHeld()) {
                     List<Runnable> tasks = new ArrayList<>(queue.onNextEntry.values());
                     queue.onNextEntry.clear();
@@ -150,12 +177,17 @@ final class LocalQueues {
 
         void admitNext() {
             for (LocalQueue queue : own) {
+                queue.waiting.remove(this);
                 queue.entering.remove(this);
                 queue.onNextEntry.remove(this);
-                if (!queue.entering.isEmpty()) {
-                    // Later, because a long queue of callers that fail at once would overflow the stack.
-                    core.loop.execute(queue.entering.iterator().next()::admitIfFirst);
-                }
+                wakeFirst(queue);
+            }
+        }
+
+        private void wakeFirst(LocalQueue queue) {
+            if (!queue.waiting.isEmpty()) {
+                // Later, because a long queue of callers would overflow the stack.
+                core.loop.execute(queue.waiting.iterator().next()::admitIfFirst);
             }
         }
 

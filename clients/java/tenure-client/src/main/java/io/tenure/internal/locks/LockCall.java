@@ -24,7 +24,7 @@ final class LockCall {
     private CompletableFuture<Session> session = new CompletableFuture<>();
     private boolean wasDenied;
 
-    private LockCall(Sessions sessions, LockSpec spec, long timeout, CompletableFuture<Void> cancelled) {
+    LockCall(Sessions sessions, LockSpec spec, long timeout, CompletableFuture<Void> cancelled) {
         this.sessions = sessions;
         this.spec = spec;
         loop = sessions.core.loop;
@@ -35,7 +35,7 @@ final class LockCall {
         return new LockCall(sessions, spec, timeout, cancelled).run();
     }
 
-    private CompletableFuture<Acquisition> run() {
+    CompletableFuture<Acquisition> run() {
         loop.count(Metric.LOCKS_WAITING, 1);
         Futures.forward(loop.retry(this::queue, this::queuesAgain).whenComplete((acquisition, error) -> {
             loop.count(Metric.LOCKS_WAITING, -1);
@@ -46,6 +46,10 @@ final class LockCall {
             }
         }), result);
         return result;
+    }
+
+    void stopWaiting() {
+        acquireTimeout.stopWaiting();
     }
 
     private CompletableFuture<Acquisition> queue() {
@@ -68,23 +72,27 @@ final class LockCall {
     }
 
     private void begin(Acquisition acquisition) {
-        acquisition.acquiredAt = Clock.now();
+        long acquiredAt = Clock.now();
         loop.count(Metric.LOCKS_ACQUIRED, 1);
-        loop.count(Metric.LOCK_WAIT_NANOS, acquisition.acquiredAt - startedAt);
+        loop.count(Metric.LOCK_WAIT_NANOS, acquiredAt - startedAt);
         loop.count(Metric.LOCKS_HELD, 1);
         if (spec.limit != 0) {
-            acquisition.hold.extend(acquisition.acquiredAt + spec.limit, 0);
+            acquisition.expireAt(acquiredAt + spec.limit);
         }
         acquisition.hold.ended.thenAccept(loss -> {
             loop.count(Metric.LOCKS_HELD, -1);
             if (loss.kind() != Loss.Kind.RELEASED && loss.kind() != Loss.Kind.CLIENT_CLOSED) {
                 loop.count(Metric.LOCKS_LOST, 1);
                 loop.log.warn(loss.toString());
+                if (loss.kind() == Loss.Kind.OUT_OF_MEMORY) {
+                    // The holder had no warning, so the claim stays until the holder closes it, or its lease expires.
+                    return;
+                }
                 // If only one of several names was broken, the others protect the holder until it has stopped.
                 if (loss.kind() != Loss.Kind.CLAIM_DELETED || spec.names.size() == 1) {
                     acquisition.leave();
                 } else if (spec.limit != 0) {
-                    loop.after(acquisition.acquiredAt + spec.limit - Clock.now(), acquisition::leave);
+                    loop.after(acquisition.expiresAt - Clock.now(), acquisition::leave);
                 }
             }
         });

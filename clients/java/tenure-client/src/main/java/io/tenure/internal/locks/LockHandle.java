@@ -26,13 +26,14 @@ class LockHandle extends Handle implements HeldLock {
     private final AtomicInteger handleCount;
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final Queue<Subscription> interrupters = new ConcurrentLinkedQueue<>();
+    private final Queue<Subscription> coveredWork = new ConcurrentLinkedQueue<>();
 
     LockHandle(Acquisition acquisition) {
         this(acquisition, new AtomicInteger(1));
     }
 
     private LockHandle(Acquisition acquisition, AtomicInteger handleCount) {
-        super(acquisition.core.loop, acquisition.hold);
+        super(acquisition.core, acquisition.hold);
         this.acquisition = acquisition;
         this.handleCount = handleCount;
     }
@@ -41,6 +42,7 @@ class LockHandle extends Handle implements HeldLock {
     static void discard(@Nullable HeldLock lock) {
         if (lock != null) {
             ((LockHandle) lock).acquisition.leave();
+            ((LockHandle) lock).coveredWork.forEach(Subscription::close);
         }
     }
 
@@ -65,7 +67,17 @@ class LockHandle extends Handle implements HeldLock {
     }
 
     @Override
-    public HeldLock reenter() {
+    public long token(String name) {
+        Arguments.require(hasName(name), Arguments.quote(name) + " is not a name of " + this);
+        return token();
+    }
+
+    boolean hasName(String name) {
+        return acquisition.spec.names.contains(Arguments.lockName(name));
+    }
+
+    @Override
+    public LockHandle reenter() {
         check();
         if (handleCount.getAndUpdate(count -> count == 0 ? 0 : count + 1) == 0) {
             throw hold.errorOf(Loss.Kind.RELEASED);
@@ -85,6 +97,35 @@ class LockHandle extends Handle implements HeldLock {
     }
 
     @Override
+    public Subscription coverWork() {
+        Interrupter interrupter = new Interrupter();
+        return cover(() -> loop.interrupts().execute(interrupter::fire), interrupter::stop);
+    }
+
+    @Override
+    public Subscription coverWork(Runnable stop) {
+        Arguments.present("callback", stop);
+        return cover(() -> alarms.execute(stop), () -> {});
+    }
+
+    private Subscription cover(Runnable stop, Runnable onEnd) {
+        Subscription work = acquisition.core.work.add(hold, acquisition.claim().owner, stop);
+        Subscription cover = new Subscription() {
+            @Override
+            public void close() {
+                onEnd.run();
+                work.close();
+                coveredWork.remove(this);
+            }
+        };
+        coveredWork.add(cover);
+        if (isClosed.get()) {
+            cover.close();
+        }
+        return cover;
+    }
+
+    @Override
     public CompletableFuture<@Nullable String> breakReasonAsync() {
         RequestOp[] reads = acquisition.spec.names.stream()
                 .map(name -> Ops.read(Queues.breakReasonKey(name, token()))).toArray(RequestOp[]::new);
@@ -95,6 +136,20 @@ class LockHandle extends Handle implements HeldLock {
 
     @Override
     public CompletableFuture<Void> closeAsync() {
+        try {
+            return detach();
+        } catch (Error e) {
+            loop.noteError(e);
+            throw e;
+        } finally {
+            // Only now, because a closing client would otherwise report the lock of finished work as lost.
+            for (Subscription cover = coveredWork.poll(); cover != null; cover = coveredWork.poll()) {
+                cover.close();
+            }
+        }
+    }
+
+    private CompletableFuture<Void> detach() {
         interrupters.forEach(Subscription::close);
         if (isClosed.getAndSet(true)) {
             return Futures.done();

@@ -8,6 +8,7 @@ import io.tenure.Leadership;
 import io.tenure.LockLostException;
 import io.tenure.Loss;
 import io.tenure.StoreFullException;
+import io.tenure.UnknownOutcomeException;
 import io.tenure.Watch;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.Hold;
@@ -42,7 +43,7 @@ public final class NamedElection implements Election {
     @Override
     public void lead(String value, Work work) throws InterruptedException {
         Arguments.present("work", work);
-        while (!core.loop.isClosed()) {
+        while (!core.work.isStopping()) {
             Leadership leadership = tryCampaign(value);
             if (leadership != null && serve((LeadershipHandle) leadership, work)) {
                 return;
@@ -54,7 +55,7 @@ public final class NamedElection implements Election {
     private @Nullable Leadership tryCampaign(String value) throws InterruptedException {
         try {
             return campaign(value);
-        } catch (StoreFullException e) {
+        } catch (StoreFullException | UnknownOutcomeException e) {
             core.loop.log.warn("campaigning again for " + Arguments.quote(name) + ": " + e.getMessage());
             return null;
         } catch (ClosedException e) {
@@ -79,6 +80,7 @@ public final class NamedElection implements Election {
             if (leadership.isAtRisk() || !leadership.isHeld()) {
                 return false;
             }
+            leadership.coverWork(interrupter::fire);
             work.run(leadership);
             return !wasStopped(leadership, interrupter);
         } catch (InterruptedException | RuntimeException e) {
@@ -94,7 +96,7 @@ public final class NamedElection implements Election {
     /** The work can notice the loss, the risk or the closed client before the interrupt has come. */
     private static boolean wasStopped(LeadershipHandle leadership, Interrupter interrupter) {
         Hold hold = leadership.hold;
-        return interrupter.stop() || leadership.loop.isClosed()
+        return interrupter.stop() || leadership.acquisition.core.work.isStopping()
                 || (hold.isHeld() ? hold.isAtRisk() : hold.loss().kind() != Loss.Kind.RELEASED);
     }
 

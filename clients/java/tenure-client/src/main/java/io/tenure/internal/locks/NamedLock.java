@@ -44,6 +44,11 @@ public final class NamedLock implements DistributedLock {
     }
 
     @Override
+    public DistributedLock ephemeral() {
+        return new NamedLock(sessions, spec.ephemeral());
+    }
+
+    @Override
     public DistributedLock and(String... names) {
         return new NamedLock(sessions, spec.and(names));
     }
@@ -60,12 +65,14 @@ public final class NamedLock implements DistributedLock {
 
     @Override
     public CompletableFuture<HeldLock> acquireAsync(Duration timeout) {
+        spec.validate();
         long nanos = Arguments.nanos("timeout", timeout);
         return loop.submit(cancelled -> call(nanos, cancelled), LockHandle::discard);
     }
 
     @Override
     public CompletableFuture<@Nullable HeldLock> tryAcquireAsync(Duration timeout) {
+        spec.validate();
         long nanos = Arguments.nanos("timeout", timeout);
         return loop.submit(cancelled -> Futures.recover(call(nanos, cancelled), LockTimeoutException.class, held -> completedFuture(null)),
                 LockHandle::discard);
@@ -77,11 +84,17 @@ public final class NamedLock implements DistributedLock {
 
     @Override
     public ThreadLock asJavaLock() {
-        return new JavaLock(this, spec, sessions.owners);
+        return new JavaLock(sessions, spec, false);
+    }
+
+    @Override
+    public ThreadLock asUpgradableLock() {
+        return new JavaLock(sessions, spec, true);
     }
 
     @Override
     public CompletableFuture<Void> resizeAsync(int permits) {
+        Arguments.require(!spec.isEphemeral, "an ephemeral semaphore cannot be resized, because it stores no number of permits");
         ByteString number = Queues.number(spec.permits(permits).permits);
         RequestOp[] puts = spec.names.stream().map(name -> Ops.put(name, number, 0)).toArray(RequestOp[]::new);
         return loop.submit(() -> Futures.withoutValue(sessions.core.store.write(Ops.all(puts))));

@@ -4,13 +4,16 @@ import com.google.protobuf.ByteString;
 import io.tenure.LockTimeoutException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
+import io.tenure.etcd.RangeResponse;
 import io.tenure.etcd.RequestOp;
 import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.runtime.Arguments;
+import java.util.Comparator;
 import java.util.List;
 import java.util.regex.Pattern;
+import java.util.stream.Collectors;
 
 /** The keys of a lock, as all clients write them. A claim is the key NAME/LEASE, and claims are ordered by their create revisions. */
 final class Queues {
@@ -21,6 +24,11 @@ final class Queues {
     private static final Pattern NUMBER = Pattern.compile("[0-9]{1,18}");
 
     private Queues() {}
+
+    /** Returns the value of a claim for an ephemeral semaphore. */
+    static ByteString permittedAmong(int permits) {
+        return append(PERMITTED, " " + permits);
+    }
 
     static KeyRange keyRange(ByteString name) {
         return KeyRange.prefix(append(name, "/"));
@@ -50,6 +58,12 @@ final class Queues {
             return RW_MUTEX_KEY.matcher(rest).matches();
         }
         return kv.getLease() != 0 || !NUMBER.matcher(kv.getValue().toStringUtf8()).matches();
+    }
+
+    /** Returns the claims among these keys, in the order of the queue. */
+    static List<KeyValue> claimsIn(ByteString name, RangeResponse queue) {
+        return queue.getKvsList().stream().filter(kv -> isClaim(name, kv))
+                .sorted(Comparator.comparingLong(KeyValue::getCreateRevision)).collect(Collectors.toList());
     }
 
     /** Reads the keys below the name that were created until a revision, the latest first. 0 means no limit. */

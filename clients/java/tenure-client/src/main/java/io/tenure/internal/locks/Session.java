@@ -3,6 +3,8 @@ package io.tenure.internal.locks;
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 
 import com.google.protobuf.ByteString;
+import io.tenure.Loss;
+import io.tenure.Subscription;
 import io.tenure.UnavailableException;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.internal.keys.KeyRange;
@@ -11,9 +13,14 @@ import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.net.Rpc;
+import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -28,9 +35,13 @@ final class Session {
     final Core core;
     final HeldLease lease;
     final LocalQueues localQueues;
+    final StoredPermits storedPermits;
     /** A session from before authentication was enabled belongs to no user, so no user may give it children. */
     boolean refusesChildren;
 
+    /** The callers that may have a claim. */
+    private final Set<Acquisition> acquisitions = new HashSet<>();
+    private Subscription closer = () -> {};
     /** Counts for each name the entries that may still be applied. */
     private final Map<ByteString, Integer> pendingEntries;
     /** Has for each name that is being swept the signal to look again. */
@@ -45,6 +56,7 @@ final class Session {
         this.lease = lease;
         this.localQueues = localQueues;
         this.pendingEntries = pendingEntries;
+        storedPermits = new StoredPermits(core);
     }
 
     /** Continues with the same lease after its recovery. */
@@ -52,6 +64,36 @@ final class Session {
         Session next = new Session(core, recovered, localQueues, pendingEntries);
         pendingEntries.keySet().forEach(next::sweepSoon);
         return next;
+    }
+
+    void add(Acquisition acquisition) {
+        if (acquisitions.isEmpty()) {
+            closer = core.loop.onClose(this::releaseFinished);
+        }
+        acquisitions.add(acquisition);
+    }
+
+    void remove(Acquisition acquisition) {
+        if (acquisitions.remove(acquisition) && acquisitions.isEmpty()) {
+            closer.close();
+        }
+    }
+
+    /** A closing client does not revoke a session in which work still runs. The other claims must then be deleted one by one. */
+    private CompletableFuture<?> releaseFinished() {
+        if (!lease.hold.expiresAtClose()) {
+            return Futures.done();
+        }
+        lease.hold.lose(Loss.Kind.CLIENT_CLOSED);
+        List<CompletableFuture<?>> releases = new ArrayList<>();
+        for (Acquisition acquisition : new ArrayList<>(acquisitions)) {
+            if (acquisition.hold.expiresAtClose()) {
+                core.loop.log.warn("letting the lock " + Arguments.quote(acquisition.spec.name()) + " expire: its work still runs");
+            } else {
+                releases.add(acquisition.leave());
+            }
+        }
+        return Futures.all(releases);
     }
 
     /** Says whether further entries should have write IDs. Their late copies do nothing, but they are slower. */

@@ -21,6 +21,10 @@ public final class Sessions {
         this.core = core;
         this.grantSpec = grantSpec;
         owners = new ThreadOwners(core.loop);
+        core.loop.onRepair(() -> {
+            latest = null;
+            owners.check();
+        });
     }
 
     Sessions(Session only) {

@@ -80,7 +80,7 @@ final class Wait {
 
     private void take() {
         claim.hold.check();
-        if (hasWaited && claim.spec.permits > 0) {
+        if (hasWaited && claim.spec.isResizable()) {
             // Waiters of older Rust clients watch for this write. The permit does not depend on it.
             claim.ifClaimExists(claim.keys.stream().map(Ops::touch).collect(Collectors.toList()));
         }
@@ -107,7 +107,7 @@ final class Wait {
         Set<ByteString> keys = keysOf(position.blockers);
         KeyRange keyRange = keys.size() == 1 ? KeyRange.of(keys.iterator().next()) : Queues.keyRange(position.name);
         core.watches.signal(keyRange, clusterId, position.revision, event -> keys.contains(event.getKv().getKey()), changed);
-        if (claim.spec.permits > 0) {
+        if (claim.spec.isResizable()) {
             core.watches.signal(KeyRange.of(position.name), clusterId, position.revision, event -> true, changed);
         }
         claim.hold.untilEnd(changed, () -> changed.complete(null));
@@ -120,11 +120,11 @@ final class Wait {
         core.loop.unless(changed, POLL_INTERVAL_MIN + ThreadLocalRandom.current().nextLong(SECOND), () -> {
             List<RequestOp> reads = new ArrayList<>();
             reads.add(Ops.read(keyRange.range().setKeysOnly(true).setMaxCreateRevision(claim.token).setMaxModRevision(position.revision)));
-            if (claim.spec.permits > 0) {
+            if (claim.spec.isResizable()) {
                 reads.add(Ops.read(KeyRange.of(position.name).range().setMinModRevision(position.revision + 1)));
             }
             Futures.always(claim.ifClaimExists(reads).thenAccept(response -> {
-                boolean isResized = claim.spec.permits > 0 && !Ops.found(response, 1).isEmpty();
+                boolean isResized = claim.spec.isResizable() && !Ops.found(response, 1).isEmpty();
                 if (isResized || !keysOf(Ops.found(response, 0)).containsAll(keysOf(position.blockers))) {
                     changed.complete(null);
                 }

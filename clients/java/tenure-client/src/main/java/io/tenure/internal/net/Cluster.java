@@ -40,7 +40,8 @@ public final class Cluster {
     private final Limiter largeWrites;
     private final WriteIds writeIds;
     private CompletableFuture<?> check = Futures.done();
-    private boolean isMonitoring;
+    /** Completes when the next probe has ended. */
+    private CompletableFuture<Void> probed = Futures.done();
 
     public Cluster(Loop loop, List<Endpoint> endpoints, Login login, long timeout) {
         this.loop = loop;
@@ -50,6 +51,7 @@ public final class Cluster {
         limiter = new Limiter(loop, timeout, CALLS_MAX);
         largeWrites = new Limiter(loop, timeout, LARGE_WRITES_MAX);
         writeIds = new WriteIds(loop, this);
+        loop.onRepair(this::repair);
         loop.execute(() -> members.all.forEach(member -> member.calls.connect().thenAccept(this::prefetchCount)));
     }
 
@@ -191,13 +193,21 @@ public final class Cluster {
 
     /** An open stream does not show that its member answers. So one probe runs for all of them. */
     void monitor() {
-        if (!isMonitoring && !members.followers.isEmpty()) {
-            isMonitoring = true;
-            loop.after(PROBE_INTERVAL, () -> Futures.always(find(), () -> {
-                isMonitoring = false;
+        if (probed.isDone() && !members.followers.isEmpty()) {
+            CompletableFuture<Void> next = new CompletableFuture<>();
+            probed = next;
+            loop.unless(next, PROBE_INTERVAL, () -> Futures.always(find(), () -> {
+                next.complete(null);
                 monitor();
             }));
         }
+    }
+
+    private void repair() {
+        login.reset();
+        check = Futures.done();
+        probed.complete(null);
+        monitor();
     }
 
     /** The program calls it, never the loop. */

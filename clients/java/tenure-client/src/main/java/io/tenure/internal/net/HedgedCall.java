@@ -1,5 +1,6 @@
 package io.tenure.internal.net;
 
+import io.tenure.Subscription;
 import io.tenure.UnavailableException;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
@@ -62,6 +63,8 @@ final class HedgedCall<T> {
     }
 
     CompletableFuture<T> run() {
+        Subscription repair = loop.onRepair(() -> result.completeExceptionally(new UnavailableException("the JVM ran out of memory")));
+        Futures.always(result, repair::close);
         ask(first, Loop.RETRY_PAUSE);
         checkAfter(timeouts.hedgeDelay);
         return result;

@@ -21,6 +21,8 @@ final class Limiter {
     private final int runningMax;
     private final Deque<Runnable> waiting = new ArrayDeque<>();
     private int runningCount;
+    /** Calls from before a repair no longer count as running, because they may never end. */
+    private int repairCount;
     private long answeredAt;
     private @Nullable RuntimeException lastFailure;
 
@@ -28,6 +30,16 @@ final class Limiter {
         this.loop = loop;
         this.timeout = timeout;
         this.runningMax = runningMax;
+        loop.onRepair(this::repair);
+    }
+
+    private void repair() {
+        repairCount++;
+        runningCount = 0;
+        while (runningCount < runningMax && !waiting.isEmpty()) {
+            runningCount++;
+            loop.execute(waiting.remove());
+        }
     }
 
     /** Starts a call in its turn, and passes its timeout. The wait counts only while the cluster answers no other call. */
@@ -45,6 +57,7 @@ final class Limiter {
     }
 
     private <T> CompletableFuture<T> run(LongFunction<CompletableFuture<T>> call, long left) {
+        int repairsBefore = repairCount;
         CompletableFuture<T> answer =
                 left <= 0 && lastFailure != null ? Futures.failed(lastFailure) : Futures.start(() -> call.apply(left));
         return answer.whenComplete((value, thrown) -> {
@@ -56,8 +69,11 @@ final class Limiter {
             } else {
                 answeredAt = Clock.now();
             }
+            if (repairCount != repairsBefore) {
+                return;
+            }
             if (waiting.isEmpty()) {
-                runningCount--;
+                runningCount = Math.max(runningCount - 1, 0);
             } else {
                 loop.execute(waiting.remove());
             }

@@ -47,6 +47,7 @@ final class Link {
         this.loop = loop;
         this.login = login;
         this.endpoint = endpoint;
+        loop.onRepair(this::reset);
     }
 
     /** Returns the connection if it is established. */
@@ -174,6 +175,14 @@ final class Link {
         List<CompletableFuture<Connection>> taken = new ArrayList<>(waiters);
         waiters.clear();
         return taken;
+    }
+
+    /** After memory ran out, a connection may have lost a part of a message. */
+    private void reset() {
+        current = null;
+        nextDial = 0;
+        isChecking = false;
+        connections.forEach(this::close);
     }
 
     private void close(Connection connection) {

@@ -53,6 +53,11 @@ public final class Login {
         return latest;
     }
 
+    /** Makes the next call log in, even if a login seems to be in progress. */
+    void reset() {
+        validUntil = 0;
+    }
+
     /** Makes the next call log in again, unless another one has done so since it got this token. */
     void expire(String refused) {
         if (refused.equals(token) && latest.isDone() && !latest.isCompletedExceptionally()) {

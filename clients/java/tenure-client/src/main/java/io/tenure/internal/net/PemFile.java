@@ -43,8 +43,7 @@ final class PemFile {
                 bytes.write(buffer, 0, count);
                 Arguments.require(bytes.size() <= BYTES_MAX, name + " is larger than 4 MiB; check the path");
             }
-            // PEM is ASCII, so this also decodes UTF-16, which PowerShell writes.
-            text = new String(bytes.toByteArray(), ISO_8859_1).replace("\0", "");
+            text = decode(bytes.toByteArray());
         } catch (NoSuchFileException e) {
             throw invalid("does not exist; check the path");
         } catch (AccessDeniedException e) {
@@ -52,6 +51,17 @@ final class PemFile {
         } catch (IOException e) {
             throw invalid("cannot be read: " + e.getMessage());
         }
+    }
+
+    PemFile(String purpose, byte[] content) {
+        name = "the " + purpose;
+        Arguments.require(Arguments.present(purpose, content).length <= BYTES_MAX, name + " is larger than 4 MiB");
+        text = decode(content);
+    }
+
+    /** PEM is ASCII, so this also decodes UTF-16, which PowerShell writes. */
+    private static String decode(byte[] content) {
+        return new String(content, ISO_8859_1).replace("\0", "");
     }
 
     /** Returns at least one certificate, and each only once. */

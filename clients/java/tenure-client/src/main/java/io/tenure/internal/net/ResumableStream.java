@@ -34,6 +34,7 @@ public final class ResumableStream<Q, R> implements Subscription {
     private final Rpc<Q, R> rpc;
     private final Listener<Q, R> listener;
     private final Runnable follower = this::move;
+    private final Subscription repair;
     private @Nullable Stream<Q, R> stream;
     /** Completes with the next response, or the end of the stream. */
     private CompletableFuture<Void> expected = Futures.done();
@@ -45,6 +46,10 @@ public final class ResumableStream<Q, R> implements Subscription {
         this.cluster = cluster;
         this.rpc = rpc;
         this.listener = listener;
+        repair = cluster.loop.onRepair(() -> {
+            closeStream();
+            open();
+        });
         cluster.members.followers.add(follower);
         cluster.monitor();
         cluster.loop.execute(this::open);
@@ -73,7 +78,6 @@ public final class ResumableStream<Q, R> implements Subscription {
             reopen();
         } else {
             // A probe would not show which member gets the next stream.
-            closeStream();
             openOn(connection);
             firstTimeout = Math.min(2 * firstTimeout, FIRST_TIMEOUT_MAX);
         }
@@ -113,6 +117,7 @@ public final class ResumableStream<Q, R> implements Subscription {
     }
 
     private void openOn(Connection connection) {
+        closeStream();
         openedAt = Clock.now();
         stream = connection.open(rpc, new Stream.Listener<R>() {
             @Override
@@ -139,7 +144,7 @@ public final class ResumableStream<Q, R> implements Subscription {
     }
 
     private void fail(TenureException error) {
-        if (!isClosed) {
+        if (!isClosed && !cluster.loop.isDamaged()) {
             close();
             listener.ended(error);
         }
@@ -148,6 +153,7 @@ public final class ResumableStream<Q, R> implements Subscription {
     @Override
     public void close() {
         isClosed = true;
+        repair.close();
         cluster.members.followers.remove(follower);
         closeStream();
     }

@@ -5,6 +5,7 @@ import io.netty.handler.ssl.SslContext;
 import io.netty.handler.ssl.SslContextBuilder;
 import io.netty.handler.ssl.SslProvider;
 import io.tenure.InvalidArgumentException;
+import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Log;
 import java.nio.file.Path;
 import java.security.cert.X509Certificate;
@@ -14,6 +15,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.TrustManagerFactory;
@@ -23,20 +25,59 @@ import org.jspecify.annotations.Nullable;
 public final class Tls {
     /** Where the certificates come from. Files take precedence over factories. */
     public static final class Sources {
-        public @Nullable Path caFile;
-        public @Nullable Path certFile;
-        public @Nullable Path keyFile;
-        public @Nullable TrustManagerFactory trustManagers;
-        public @Nullable KeyManagerFactory keyManagers;
+        private @Nullable Supplier<PemFile> caFile;
+        private @Nullable Supplier<PemFile> certFile;
+        private @Nullable Supplier<PemFile> keyFile;
+        private @Nullable TrustManagerFactory trustManagers;
+        private @Nullable KeyManagerFactory keyManagers;
+
+        public void trust(Path ca) {
+            caFile = pem("CA file", ca);
+        }
+
+        public void trust(byte[] ca) {
+            caFile = pem("CA data", ca);
+        }
+
+        public void trust(TrustManagerFactory factory) {
+            trustManagers = Arguments.present("factory", factory);
+            caFile = null;
+        }
+
+        public void identity(Path cert, Path key) {
+            certFile = pem("certificate file", cert);
+            keyFile = pem("key file", key);
+        }
+
+        public void identity(byte[] cert, byte[] key) {
+            certFile = pem("certificate data", cert);
+            keyFile = pem("key data", key);
+        }
+
+        public void identity(KeyManagerFactory factory) {
+            keyManagers = Arguments.present("factory", factory);
+            certFile = null;
+            keyFile = null;
+        }
+
+        private static Supplier<PemFile> pem(String purpose, Path path) {
+            Arguments.present(purpose, path);
+            return () -> new PemFile(purpose, path);
+        }
+
+        private static Supplier<PemFile> pem(String purpose, byte[] content) {
+            PemFile file = new PemFile(purpose, content);
+            return () -> file;
+        }
 
         boolean isSet() {
             return caFile != null || certFile != null || trustManagers != null || keyManagers != null;
         }
     }
 
-    private final @Nullable Path caFile;
-    private final @Nullable Path certFile;
-    private final @Nullable Path keyFile;
+    private final @Nullable Supplier<PemFile> caFile;
+    private final @Nullable Supplier<PemFile> certFile;
+    private final @Nullable Supplier<PemFile> keyFile;
     private final @Nullable TrustManagerFactory trustManagers;
     private final @Nullable KeyManagerFactory keyManagers;
 
@@ -74,9 +115,9 @@ public final class Tls {
 
     /** It compares the content of the files, because a renewal can keep their time and size. */
     private SslContext load() {
-        PemFile ca = caFile == null ? null : new PemFile("CA file", caFile);
-        PemFile cert = certFile == null ? null : new PemFile("certificate file", certFile);
-        PemFile key = keyFile == null ? null : new PemFile("key file", keyFile);
+        PemFile ca = caFile == null ? null : caFile.get();
+        PemFile cert = certFile == null ? null : certFile.get();
+        PemFile key = keyFile == null ? null : keyFile.get();
         List<@Nullable PemFile> files = Arrays.asList(ca, cert, key);
         if (files.equals(validFiles)) {
             return context;

@@ -25,6 +25,7 @@ final class WriteIds {
     WriteIds(Loop loop, Cluster cluster) {
         this.loop = loop;
         this.cluster = cluster;
+        loop.onRepair(() -> inquiry = null);
     }
 
     /**

@@ -1,5 +1,6 @@
 package io.tenure.internal.recipes;
 
+import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
@@ -12,6 +13,6 @@ public final class Work {
 
     /** The future completes on the loop. */
     public static <T> CompletableFuture<T> aside(Loop loop, Supplier<T> task) {
-        return CompletableFuture.supplyAsync(task, loop.callbacks()).whenCompleteAsync((value, error) -> {}, loop);
+        return Futures.supply(task, loop.callbacks()).whenCompleteAsync((value, error) -> {}, loop);
     }
 }

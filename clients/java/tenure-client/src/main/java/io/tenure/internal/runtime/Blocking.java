@@ -4,6 +4,7 @@ import io.tenure.TenureException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
@@ -48,15 +49,27 @@ public final class Blocking {
     }
 
     private static <T extends @Nullable Object> T get(CompletableFuture<T> call) throws InterruptedException {
-        CompletableFuture<T> outcome = call;
-        if (call instanceof Reply) {
-            ((Reply<T>) call).isAwaited = true;
-            outcome = ((Reply<T>) call).outcome;
+        if (!(call instanceof Reply)) {
+            return resultOf(call);
         }
+        Reply<T> reply = (Reply<T>) call;
+        reply.isAwaited = true;
+        try {
+            return resultOf(reply.outcome);
+        } catch (Error e) {
+            reply.noteErrorOfCaller(e);
+            throw e;
+        }
+    }
+
+    private static <T extends @Nullable Object> T resultOf(CompletableFuture<T> outcome) throws InterruptedException {
         // In a fork-join pool, a future that waits runs other tasks on this thread. They would re-enter its locks.
         CountDownLatch done = new CountDownLatch(1);
         Futures.always(outcome, done::countDown);
-        done.await();
+        while (!outcome.isDone()) {
+            // The signal can get lost if memory runs out.
+            boolean unused = done.await(1, TimeUnit.SECONDS);
+        }
         try {
             return outcome.join();
         } catch (CompletionException e) {

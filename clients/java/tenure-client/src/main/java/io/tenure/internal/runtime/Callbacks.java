@@ -3,7 +3,6 @@ package io.tenure.internal.runtime;
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
-import io.netty.channel.EventLoop;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.RejectedExecutionException;
@@ -23,27 +22,34 @@ final class Callbacks implements Executor {
 
     /** Its queue has at most one task for each call, listener and watch of the program. */
     private final ThreadPoolExecutor pool;
-    private final EventLoop timers;
+    private final RepairingEventLoop timers;
     private final AtomicBoolean isChecking = new AtomicBoolean();
 
     @SuppressWarnings("ErroneousThreadPoolConstructorChecker") // The core size grows while callbacks block.
-    Callbacks(ThreadFactory threads, EventLoop timers) {
+    Callbacks(ThreadFactory threads, RepairingEventLoop timers) {
         this.timers = timers;
         pool = new ThreadPoolExecutor(1, THREADS_MAX, 2, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), threads, (task, p) -> task.run());
         pool.allowCoreThreadTimeOut(true);
+        timers.onRepair(this::check);
     }
 
     /** After the client is closed, the task runs on the calling thread. */
     @Override
     public void execute(Runnable task) {
-        pool.execute(new Task(task));
+        Task queued = new Task(task);
+        try {
+            pool.execute(queued);
+        } catch (OutOfMemoryError e) {
+            // No thread could start. A later check tries again.
+            pool.getQueue().add(queued);
+        }
         checkLater();
     }
 
     private void checkLater() {
         if (isChecking.compareAndSet(false, true)) {
             try {
-                timers.schedule(this::check, CHECK_INTERVAL, NANOSECONDS);
+                timers.schedule(() -> timers.runGuarded(this::check), CHECK_INTERVAL, NANOSECONDS);
             } catch (RejectedExecutionException e) {
                 // The client is closed, and has started threads for the last tasks.
             }
@@ -64,7 +70,15 @@ final class Callbacks implements Executor {
     }
 
     private void grow(int threadCount) {
-        pool.setCorePoolSize(Math.max(1, Math.min(pool.getPoolSize() + threadCount, THREADS_MAX)));
+        try {
+            pool.setCorePoolSize(Math.max(1, Math.min(pool.getPoolSize() + threadCount, THREADS_MAX)));
+            if (threadCount > 0) {
+                // This replaces a thread that has died.
+                pool.prestartCoreThread();
+            }
+        } catch (OutOfMemoryError e) {
+            // The next check tries again.
+        }
     }
 
     /** The last tasks still run, even if a callback blocks or is closing the client. */
@@ -76,6 +90,8 @@ final class Callbacks implements Executor {
     private static final class Task implements Runnable {
         final Runnable callback;
         final long queuedAt = Clock.now();
+        /** A task can be queued twice if memory runs out. */
+        final AtomicBoolean hasStarted = new AtomicBoolean();
 
         Task(Runnable callback) {
             this.callback = callback;
@@ -83,7 +99,9 @@ final class Callbacks implements Executor {
 
         @Override
         public void run() {
-            Log.catching(callback);
+            if (!hasStarted.getAndSet(true)) {
+                Log.catching(callback);
+            }
         }
     }
 }

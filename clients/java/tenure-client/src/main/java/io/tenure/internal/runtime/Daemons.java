@@ -1,21 +1,16 @@
 package io.tenure.internal.runtime;
 
-import io.netty.util.concurrent.FastThreadLocalThread;
 import java.util.concurrent.ThreadFactory;
 
 /** Creates the threads of a client. They have the class loader of the thread that has built the client. */
 final class Daemons {
     private Daemons() {}
 
-    static ThreadFactory forNetty(String name) {
-        return configured(task -> new FastThreadLocalThread(task, name));
-    }
-
     static ThreadFactory named(String name) {
         return configured(task -> withoutThreadLocals(task, name));
     }
 
-    private static ThreadFactory configured(ThreadFactory threads) {
+    static ThreadFactory configured(ThreadFactory threads) {
         ClassLoader loader = Thread.currentThread().getContextClassLoader();
         return task -> {
             Thread thread = threads.newThread(task);

@@ -1,5 +1,6 @@
 package io.tenure.internal.runtime;
 
+import io.tenure.CompactedException;
 import io.tenure.Subscription;
 import io.tenure.Watch;
 import java.util.ArrayList;
@@ -19,6 +20,7 @@ public final class Feed implements Watch {
     private final Function<Feed, Subscription> startSource;
     private final CompletableFuture<Void> ended = new CompletableFuture<>();
     private final Subscription closer;
+    private final Subscription repair;
     private @Nullable Subscription source;
     private List<Runnable> backlog = new ArrayList<>();
     private long backlogBytes;
@@ -35,6 +37,7 @@ public final class Feed implements Watch {
             close();
             return Futures.done();
         });
+        repair = loop.onRepair(this::endIfDelivering);
         source = startSource.apply(this);
     }
 
@@ -63,19 +66,37 @@ public final class Feed implements Watch {
         backlogBytes = 0;
         isDelivering = !calls.isEmpty();
         if (isDelivering) {
-            loop.callbacks().execute(() -> {
-                calls.stream().filter(call -> !isClosed).forEach(Log::catching);
-                loop.execute(this::deliver);
-            });
+            loop.callbacks().execute(() -> callListener(calls));
         }
         if (source == null && !hasStopped) {
             source = startSource.apply(this);
         }
     }
 
+    private void callListener(List<Runnable> calls) {
+        try {
+            calls.stream().filter(call -> !isClosed).forEach(Log::catching);
+            loop.execute(this::deliver);
+        } catch (Error e) {
+            loop.noteError(e);
+            throw e;
+        }
+    }
+
+    /** Changes that were on their way to the listener when memory ran out may have been lost. */
+    private void endIfDelivering() {
+        if (isDelivering) {
+            isClosed = true;
+            CompactedException error = new CompactedException("the JVM ran out of memory, and changes may be missing; read the keys again");
+            loop.callbacks().execute(() -> ended.completeExceptionally(error));
+            fail(error);
+        }
+    }
+
     private void stop() {
         hasStopped = true;
         closer.close();
+        repair.close();
         closeSource();
     }
 

@@ -4,12 +4,17 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import io.tenure.TenureException;
 import java.util.Collection;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
 
 /** Functions for {@link CompletableFuture} that Java 8 lacks. Their callbacks get the original exception instead of its wrapper. */
 public final class Futures {
@@ -34,6 +39,17 @@ public final class Futures {
         }
     }
 
+    /** Runs code of the program. If that runs out of memory, only the future fails, and the client keeps its leases. */
+    public static <T> CompletableFuture<T> supply(Supplier<T> task, Executor executor) {
+        return CompletableFuture.supplyAsync(() -> {
+            try {
+                return task.get();
+            } catch (OutOfMemoryError e) {
+                throw unwrap(e);
+            }
+        }, executor);
+    }
+
     /** Calls one of the functions. An error of the first one also goes to the second. */
     public static <T> void when(CompletableFuture<T> future, Consumer<? super T> success, Consumer<RuntimeException> failure) {
         onFailure(future.thenAccept(success), failure);
@@ -42,7 +58,12 @@ public final class Futures {
     public static void onFailure(CompletableFuture<?> future, Consumer<RuntimeException> failure) {
         future.whenComplete((value, error) -> {
             if (error != null) {
-                Log.catching(() -> failure.accept(unwrap(error)));
+                // Unlike Log.catching, this needs no memory for a lambda.
+                try {
+                    failure.accept(unwrap(error));
+                } catch (Throwable e) {
+                    Log.failure(e);
+                }
             }
         });
     }
@@ -67,6 +88,12 @@ public final class Futures {
         return CompletableFuture.allOf(futures.toArray(new CompletableFuture<?>[0]));
     }
 
+    /** Returns the results in the order of the futures. */
+    public static <T extends @Nullable Object> CompletableFuture<List<T>> values(Stream<CompletableFuture<T>> futures) {
+        List<CompletableFuture<T>> started = futures.collect(Collectors.toList());
+        return all(started).thenApply(done -> started.stream().map(CompletableFuture::join).collect(Collectors.toList()));
+    }
+
     public static CompletableFuture<Void> withoutValue(CompletableFuture<?> future) {
         return future.thenRun(() -> {});
     }
@@ -76,6 +103,7 @@ public final class Futures {
         if (cause != null && (error instanceof CompletionException || error instanceof ExecutionException)) {
             return unwrap(cause);
         }
+        RepairingEventLoop.noteErrorOfThread(error);
         return error instanceof RuntimeException ? (RuntimeException) error : new TenureException(error.toString(), error);
     }
 }

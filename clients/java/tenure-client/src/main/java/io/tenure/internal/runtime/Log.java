@@ -15,6 +15,7 @@ public final class Log {
     private static final Logger HARDWARE_ADDRESSES = Logger.getLogger("io.tenure.shaded.io.netty.util.internal.MacAddressUtil");
     /** Further messages are dropped while a handler blocks. */
     private static final int BACKLOG_MAX = 10_000;
+    private static final int MESSAGE_ROOM_BYTES = 128 << 10;
 
     static {
         // Netty warns if the machine has no such address, but uses it only to name connections.
@@ -37,7 +38,19 @@ public final class Log {
         try {
             task.run();
         } catch (Throwable e) {
-            LOGGER.log(Level.WARNING, "a callback has failed", e);
+            failure(e);
+        }
+    }
+
+    /** Reports the error of a task. It never throws. */
+    static void failure(Throwable error) {
+        try {
+            RepairingEventLoop.noteErrorOfThread(error);
+            // In a full heap, the first message could break the classes of the logger for the rest of the process.
+            byte[] unused = new byte[MESSAGE_ROOM_BYTES];
+            LOGGER.log(Level.WARNING, "a callback has failed", error);
+        } catch (Throwable e) {
+            // The heap is full or a handler is broken, so nothing can report this.
         }
     }
 
@@ -50,8 +63,12 @@ public final class Log {
     }
 
     private void write(Level level, String message) {
-        if (LOGGER.isLoggable(level)) {
-            writer.execute(() -> LOGGER.logp(level, LOGGER.getName(), null, message));
+        try {
+            if (LOGGER.isLoggable(level)) {
+                writer.execute(() -> LOGGER.logp(level, LOGGER.getName(), null, message));
+            }
+        } catch (OutOfMemoryError e) {
+            // The message is less important than the rest of the caller's task.
         }
     }
 

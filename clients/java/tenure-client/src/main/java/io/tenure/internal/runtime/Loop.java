@@ -4,11 +4,10 @@ import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static java.util.concurrent.TimeUnit.NANOSECONDS;
 
 import io.netty.channel.EventLoop;
-import io.netty.channel.SingleThreadIoEventLoop;
-import io.netty.channel.nio.NioIoHandler;
 import io.tenure.ClosedException;
 import io.tenure.Metric;
 import io.tenure.Subscription;
+import io.tenure.UnavailableException;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
@@ -42,11 +41,11 @@ public final class Loop implements Executor {
     private static final long RETRY_PAUSE_MAX = 400 * MILLISECOND;
 
     public final Log log = new Log(Daemons.named("tenure-log"));
-    public final EventLoop netty = new SingleThreadIoEventLoop(null, Daemons.forNetty("tenure-io"), NioIoHandler.newFactory());
-
-    private final Callbacks callbacks = new Callbacks(Daemons.named("tenure-callback"), netty);
-    private final Callbacks alarms = new Callbacks(Daemons.named("tenure-alarm"), netty);
-    private final Callbacks interrupts = new Callbacks(Daemons.named("tenure-interrupt"), netty);
+    private final RepairingEventLoop eventLoop = new RepairingEventLoop();
+    public final EventLoop netty = eventLoop;
+    private final Callbacks callbacks = new Callbacks(Daemons.named("tenure-callback"), eventLoop);
+    private final Callbacks alarms = new Callbacks(Daemons.named("tenure-alarm"), eventLoop);
+    private final Callbacks interrupts = new Callbacks(Daemons.named("tenure-interrupt"), eventLoop);
     private final ExecutorService helpers =
             new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.SECONDS, new SynchronousQueue<>(), Daemons.named("tenure-helper"));
     private final AtomicLongArray metrics = new AtomicLongArray(Metric.values().length);
@@ -54,6 +53,10 @@ public final class Loop implements Executor {
     private final Set<Supplier<CompletableFuture<?>>> closers = new LinkedHashSet<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final CompletableFuture<Void> stopped = new CompletableFuture<>();
+
+    public Loop() {
+        onRepair(this::failCalls);
+    }
 
     public static ClosedException closedError() {
         return new ClosedException("the client is closed; build a new one");
@@ -65,17 +68,20 @@ public final class Loop implements Executor {
         try {
             netty.execute(() -> {
                 if (!stopped.isDone()) {
-                    task.run();
+                    eventLoop.runGuarded(task);
                 }
             });
         } catch (RejectedExecutionException e) {
             // Whoever waits for the task has got an error from close.
+        } catch (Error e) {
+            noteError(e);
+            throw e;
         }
     }
 
     /** Runs an operation on the loop. Return the result to the program unchanged, so that {@link Blocking} and cancellations work. */
     public <T extends @Nullable Object> CompletableFuture<T> submit(Supplier<CompletableFuture<T>> operation) {
-        return start(cancelled -> operation.get(), new Reply<>(this, callbacks, value -> {}));
+        return start(cancelled -> operation.get(), new Reply<>(this, replies, value -> {}));
     }
 
     /**
@@ -86,19 +92,18 @@ public final class Loop implements Executor {
      */
     public <T extends @Nullable Object> CompletableFuture<T> submit(
             Function<CompletableFuture<Void>, CompletableFuture<T>> operation, Consumer<? super T> undo) {
-        return start(operation, new Reply<T>(this, callbacks, undo).endWithStages());
+        return start(operation, new Reply<T>(this, replies, undo).endWithStages());
     }
 
     private <T extends @Nullable Object> CompletableFuture<T> start(
             Function<CompletableFuture<Void>, CompletableFuture<T>> operation, Reply<T> reply) {
         replies.add(reply);
-        Futures.always(reply.outcome, () -> replies.remove(reply));
         if (isClosed()) {
             reply.outcome.completeExceptionally(closedError());
         }
         execute(() -> {
             if (!reply.outcome.isDone()) {
-                Futures.forward(Futures.start(() -> operation.apply(reply.cancelled)), reply.outcome);
+                Futures.when(Futures.start(() -> operation.apply(reply.cancelled)), reply::succeed, reply::fail);
             }
         });
         return reply;
@@ -121,11 +126,15 @@ public final class Loop implements Executor {
 
     /** Runs blocking code of this library on another thread, and completes the future on the loop. Callers limit how many run at once. */
     public <T> CompletableFuture<T> offload(Supplier<T> task) {
-        return CompletableFuture.supplyAsync(task, helpers).whenCompleteAsync((value, error) -> {}, this);
+        try {
+            return CompletableFuture.supplyAsync(task, helpers).whenCompleteAsync((value, error) -> {}, this);
+        } catch (OutOfMemoryError e) {
+            return Futures.failed(new UnavailableException("cannot start a thread: " + e.getMessage()));
+        }
     }
 
     public Subscription after(long delay, Runnable task) {
-        Future<?> timer = netty.schedule(() -> Log.catching(task), delay, NANOSECONDS);
+        Future<?> timer = netty.schedule(() -> eventLoop.runGuarded(task), delay, NANOSECONDS);
         return () -> timer.cancel(false);
     }
 
@@ -174,6 +183,30 @@ public final class Loop implements Executor {
         return metrics.addAndGet(metric.ordinal(), change);
     }
 
+    /** Reports an error that has aborted a step of the library on any thread. If memory ran out, the repairs follow. */
+    public void noteError(Error error) {
+        eventLoop.noteError(error);
+    }
+
+    void noteDamage() {
+        eventLoop.noteDamage();
+    }
+
+    /** Says whether memory ran out, and the repairs are still to come. */
+    public boolean isDamaged() {
+        return eventLoop.isDamaged();
+    }
+
+    /** Runs a task on the loop each time after memory ran out, the earliest one first. Any thread may call this. */
+    public Subscription onRepair(Runnable repair) {
+        return eventLoop.onRepair(repair);
+    }
+
+    private void failCalls() {
+        log.warn("the JVM ran out of memory; the client fails its running calls, gives its leases up, and connects again");
+        new ArrayList<>(replies).forEach(Reply::abort);
+    }
+
     /** Starts a cleanup when the client is closed, the latest one first. Until all have ended, requests still work. */
     public Subscription onClose(Supplier<CompletableFuture<?>> closer) {
         closers.add(closer);
@@ -186,6 +219,8 @@ public final class Loop implements Executor {
 
     /** Fails all calls, runs the cleanups and then the last task, and ends the threads. The program calls it, never the loop. */
     public void close(long timeout, Runnable last) {
+        // The cleanups may never end if memory runs out. The leases then expire.
+        onRepair(() -> stop(last));
         if (isClosed.compareAndSet(false, true)) {
             execute(() -> {
                 replies.forEach(reply -> reply.outcome.completeExceptionally(closedError()));

@@ -1,7 +1,8 @@
 package io.tenure.internal.runtime;
 
+import io.tenure.UnknownOutcomeException;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
@@ -13,16 +14,19 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
     final CompletableFuture<Void> cancelled = new CompletableFuture<>();
     volatile boolean isAwaited;
 
+    private final Loop loop;
+    private final Set<Reply<?>> pending;
+    private final Consumer<? super T> undo;
     /** Counts the direct stages that still wait for the result. It is null if the call does not end with them. */
     private volatile @Nullable AtomicInteger stageCount;
 
+    /** The reply removes itself from {@code pending} when the program can see its result. */
     @SuppressWarnings("ReferenceEquality")
-    Reply(Executor loop, Executor callbacks, Consumer<? super T> undo) {
-        Futures.always(outcome, () -> {
-            if (!isAwaited) {
-                callbacks.execute(() -> Futures.forward(outcome, this));
-            }
-        });
+    Reply(Loop loop, Set<Reply<?>> pending, Consumer<? super T> undo) {
+        this.loop = loop;
+        this.pending = pending;
+        this.undo = undo;
+        Futures.always(outcome, this::deliver);
         whenComplete((value, error) -> {
             boolean isOwn = outcome.isDone() && (outcome.isCompletedExceptionally() || (error == null && value == outcome.join()));
             if (!isOwn) {
@@ -32,6 +36,52 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
                 });
             }
         });
+    }
+
+    void succeed(T value) {
+        if (!outcome.complete(value) && !loop.isClosed()) {
+            undo.accept(value);
+        }
+    }
+
+    /** If memory ran out, the repair reports that instead of its consequences. */
+    void fail(RuntimeException error) {
+        if (!loop.isDamaged()) {
+            outcome.completeExceptionally(error);
+        }
+    }
+
+    /** Ends the call after memory ran out, because its next step may have been lost. */
+    void abort() {
+        outcome.completeExceptionally(
+                new UnknownOutcomeException("the JVM ran out of memory during the call; if it was a write, read before you repeat it"));
+        cancelled.complete(null);
+        deliver();
+    }
+
+    private void deliver() {
+        if (isAwaited) {
+            pending.remove(this);
+            return;
+        }
+        loop.callbacks().execute(() -> {
+            try {
+                Futures.forward(outcome, this);
+            } finally {
+                if (isDone()) {
+                    pending.remove(this);
+                } else {
+                    loop.noteDamage();
+                }
+            }
+        });
+    }
+
+    /** Call this if an error keeps the caller from getting the result. Nobody would release what the call has acquired. */
+    void noteErrorOfCaller(Error error) {
+        if (stageCount != null) {
+            loop.noteError(error);
+        }
     }
 
     /** Cancels the call when all its stages have ended early. After {@code thenAccept(work).orTimeout(…)}, nobody would close a lock. */

@@ -1,0 +1,146 @@
+package io.tenure.internal.leases;
+
+import io.tenure.Subscription;
+import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Log;
+import io.tenure.internal.runtime.Loop;
+import java.util.Arrays;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.stream.Collectors;
+
+/**
+ * The work that the library runs under locks: leader loops and annotated methods. A client that closes stops this work first, so that it
+ * does not hand a lock over while the work still runs. Any thread may use it.
+ */
+public final class RunningWork {
+    private final Lock mutex = new ReentrantLock();
+    private final Condition changed = mutex.newCondition();
+    /** Has a few entries for each held lock. */
+    private final Set<Entry> entries = new HashSet<>();
+    /** The lock or lease whose callback the thread runs. */
+    private final ThreadLocal<Hold> callbackSource = new ThreadLocal<>();
+    /** When the wait for the work ends. It is 0 until the client closes. */
+    private volatile long deadline;
+
+    /**
+     * Registers work of the calling thread. While the client closes, only parts of running work may start.
+     *
+     * @param lease has the keys of the lock
+     * @param stop tells the work to stop, and must not block
+     */
+    public Subscription add(Hold lock, HeldLease lease, Runnable stop) {
+        Entry entry = new Entry(lock, lease, stop);
+        Subscription removal = () -> remove(entry);
+        mutex.lock();
+        try {
+            if (isStopping() && (Clock.now() >= deadline || entries.stream().noneMatch(entry::isPartOf))) {
+                throw Loop.closedError();
+            }
+            // A thread that has been told is cleaning up, and must not be interrupted again.
+            if (isStopping() && entries.stream().noneMatch(other -> other.thread.equals(entry.thread))) {
+                stop.run();
+            }
+            entries.add(entry);
+            return removal;
+        } finally {
+            mutex.unlock();
+        }
+    }
+
+    private void remove(Entry entry) {
+        mutex.lock();
+        try {
+            entries.remove(entry);
+            changed.signalAll();
+        } finally {
+            mutex.unlock();
+        }
+    }
+
+    /** Runs a callback of the program. If it closes the client, the work under this hold counts as the caller. */
+    public void runCallback(Hold source, Runnable callback) {
+        callbackSource.set(source);
+        try {
+            callback.run();
+        } finally {
+            callbackSource.remove();
+        }
+    }
+
+    public boolean isStopping() {
+        return deadline != 0;
+    }
+
+    /** Tells the work to stop, and waits for it. It marks the locks and leases of work that continues, so that they are not released. */
+    public void stop(long timeout) {
+        mutex.lock();
+        try {
+            entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
+            changed.signalAll();
+            if (!isStopping()) {
+                deadline = Clock.now() + timeout;
+                entries.stream().filter(entry -> !entry.thread.equals(Thread.currentThread())).forEach(entry -> Log.catching(entry.stop));
+            }
+            awaitEnd();
+            deadline = Clock.now();
+            for (Entry entry : entries) {
+                entry.lock.letExpireAtClose();
+                entry.lease.hold.letExpireAtClose();
+            }
+        } finally {
+            mutex.unlock();
+        }
+    }
+
+    private boolean isCaller(Entry entry) {
+        return entry.thread.equals(Thread.currentThread()) || entry.lock.equals(callbackSource.get()) || isExiting(entry.thread);
+    }
+
+    /** A thread that has called {@link System#exit} waits for the shutdown hook that closes the client. */
+    private static boolean isExiting(Thread thread) {
+        return Arrays.stream(thread.getStackTrace())
+                .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));
+    }
+
+    private void awaitEnd() {
+        boolean wasInterrupted = false;
+        while (Clock.now() < deadline && isAnyAwaited()) {
+            try {
+                changed.awaitNanos(deadline - Clock.now());
+            } catch (InterruptedException e) {
+                wasInterrupted = true;
+            }
+        }
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    private boolean isAnyAwaited() {
+        List<Entry> callers = entries.stream().filter(entry -> !entry.isAwaited).collect(Collectors.toList());
+        return entries.stream().anyMatch(entry -> callers.stream().noneMatch(entry::isPartOf));
+    }
+
+    private static final class Entry {
+        final Thread thread = Thread.currentThread();
+        final Hold lock;
+        final HeldLease lease;
+        final Runnable stop;
+        boolean isAwaited = true;
+
+        Entry(Hold lock, HeldLease lease, Runnable stop) {
+            this.lock = lock;
+            this.lease = lease;
+            this.stop = stop;
+        }
+
+        boolean isPartOf(Entry other) {
+            return thread.equals(other.thread) || lock.equals(other.lock);
+        }
+    }
+}

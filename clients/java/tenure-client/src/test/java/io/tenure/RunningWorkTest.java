@@ -1,0 +1,119 @@
+package io.tenure;
+
+import static io.tenure.support.Waiting.TIMEOUT;
+import static io.tenure.support.Waiting.resultOf;
+import static java.time.Duration.ofMillis;
+import static java.time.Duration.ofSeconds;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.tenure.support.Background;
+import io.tenure.support.Jvm;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import org.junit.jupiter.api.Test;
+
+/** Closing a client while leader loops and annotated methods run. */
+class RunningWorkTest extends ServerFixture {
+    @Test
+    void aLeaderKeepsItsLockAndItsClientUntilItHasStopped() throws Exception {
+        Tenure client = client(settings().sessionTtl(SHORT).closeTimeout(LONG));
+        CountDownLatch started = new CountDownLatch(1);
+        Background<?> loop = Background.start(() -> {
+            client.election(name).lead("a", leadership -> {
+                awaitInterrupt(started);
+                awaitRenewals(client, 1);
+                leadership.txn().put(name, "saved").commit();
+            });
+            return true;
+        });
+        started.await();
+        client.close();
+        assertThat(other.get(name)).isNotNull();
+        assertThat(ownLeases()).isEmpty();
+        loop.join();
+    }
+
+    @Test
+    void onlyTheLockOfWorkThatContinuesIsLeftToExpire() throws Exception {
+        Tenure client = client(settings().closeTimeout(ofMillis(50)));
+        DistributedLock read = client.lock(name).shared();
+        HeldLock byHand = read.acquire();
+        HeldLock covered = read.acquire();
+        read.acquire();
+        CompletableFuture<HeldLock> waiter = client.lock(name).acquireAsync();
+        awaitClaims(4);
+        CountDownLatch told = new CountDownLatch(1);
+        Background.start(() -> covered.coverWork(told::countDown)).join();
+        client.close();
+        told.await();
+        assertThat(claims()).extracting(KeyValue::createRevision).containsExactly(covered.token());
+        assertThat(lossOf(covered).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
+        assertThat(lossOf(byHand).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
+        assertThatThrownBy(() -> resultOf(waiter)).isInstanceOf(ClosedException.class);
+    }
+
+    @Test
+    void closeDoesNotWaitForItsCaller() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        client.election(name).lead("a", leadership -> {
+            client.close();
+            assertThat(leadership.isHeld()).isFalse();
+            assertThat(claims()).hasSize(1);
+        });
+    }
+
+    @Test
+    void aCallbackOfTheWorkCountsAsTheCaller() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        HeldLock held = client.lock(name).acquire();
+        Background.start(() -> held.coverWork(client::close)).join();
+        client.close();
+        assertThat(claims()).hasSize(1);
+    }
+
+    @Test
+    void aShutdownHookDoesNotWaitForWorkThatExits() throws Exception {
+        Jvm.run(ExitingLeader.class, server.endpoint(), name);
+        assertThat(claims()).hasSize(1);
+    }
+
+    @Test
+    void onlyRunningWorkMayStartMoreWork() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        CountDownLatch started = new CountDownLatch(1);
+        Background<Boolean> work = Background.start(() -> {
+            try (HeldLock held = client.lock(name).acquire(); HeldLock nested = client.lock(name + 2).acquire()) {
+                held.coverWork();
+                awaitInterrupt(started);
+                assertThatThrownBy(Background.start(nested::coverWork)::join).isInstanceOf(ClosedException.class);
+                nested.coverWork();
+            }
+            return Thread.interrupted();
+        });
+        started.await();
+        client.close();
+        assertThat(work.join()).as("the interrupt flag").isFalse();
+        assertThat(ownLeases()).isEmpty();
+    }
+
+    @Test
+    void aNegativeTimeoutIsRefused() {
+        assertFails(InvalidArgumentException.class, "close timeout", () -> settings().closeTimeout(ofSeconds(-1)));
+    }
+
+    private static void awaitInterrupt(CountDownLatch started) {
+        started.countDown();
+        assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
+    }
+
+    static final class ExitingLeader {
+        private ExitingLeader() {}
+
+        public static void main(String[] arguments) throws InterruptedException {
+            Tenure client = Tenure.builder().endpoints(arguments[0]).requestTimeout(TIMEOUT).sessionTtl(LONG).closeTimeout(LONG).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::close));
+            client.election(arguments[1]).lead("a", leadership -> System.exit(0));
+        }
+    }
+}
