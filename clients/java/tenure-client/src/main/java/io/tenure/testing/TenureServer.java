@@ -1,7 +1,6 @@
 package io.tenure.testing;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
-import static org.awaitility.Awaitility.await;
 
 import io.tenure.Tenure;
 import io.tenure.TenureException;
