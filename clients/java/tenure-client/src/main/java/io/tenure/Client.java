@@ -29,7 +29,7 @@ import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.internal.services.Catalog;
-import io.tenure.internal.web.WebStore;
+import io.tenure.internal.web.WebStores;
 import io.tenure.services.Services;
 import io.tenure.v1.KeepAliveRequest;
 import io.tenure.v1.ListRequest;
@@ -54,7 +54,7 @@ final class Client implements Tenure {
     /** A watch of the program can lag behind, and would then stop the progress of those for locks. */
     private final Watches watches;
     private final CacheCalls caches;
-    private final WebStore webStore;
+    private final WebStores webStores;
 
     Client(Core core, GrantSpec session, long closeTimeout) {
         this.core = core;
@@ -63,7 +63,7 @@ final class Client implements Tenure {
         sessions = new Sessions(core, session);
         watches = new Watches(core.cluster);
         caches = new CacheCalls(core, watches);
-        webStore = new WebStore(core);
+        webStores = new WebStores(core);
     }
 
     @Override
@@ -241,12 +241,22 @@ final class Client implements Tenure {
 
     @Override
     public WebSessions webSessions() {
-        return webStore;
+        return webStores.withoutNamespace();
     }
 
     @Override
     public WebSessions webSessions(Duration lifetime) {
-        return webStore.withLifetime(lifetime);
+        return webStores.withoutNamespace().withLifetime(lifetime);
+    }
+
+    @Override
+    public WebSessions webSessions(String namespace) {
+        return webStores.in(namespace);
+    }
+
+    @Override
+    public WebSessions webSessions(String namespace, Duration lifetime) {
+        return webStores.in(namespace).withLifetime(lifetime);
     }
 
     @Override

@@ -9,6 +9,8 @@ import io.tenure.Tenure;
 import io.tenure.cache.Codec;
 import io.tenure.cache.ExpiringMap;
 import io.tenure.config.ConfigReader;
+import io.tenure.config.ConfigSet;
+import io.tenure.internal.runtime.Blocking;
 import io.tenure.services.Health;
 import io.tenure.services.Instance;
 import io.tenure.services.InstanceList;
@@ -19,23 +21,25 @@ import io.tenure.web.WebSession;
 import io.tenure.web.WebSessionId;
 import io.tenure.web.WebSessions;
 import io.tenure.web.WebToken;
+import java.nio.file.Path;
 import java.time.Duration;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.IntStream;
 import org.jspecify.annotations.Nullable;
 
 /** The commands for services, configuration, web sessions and maps. */
 final class Recipes {
     private final Tenure tenure;
-    private final WebSessions sessions;
     private final Map<String, Registration> registrations = new HashMap<>();
     private final Map<String, InstanceList> lists = new HashMap<>();
     private final Map<String, ConfigReader> readers = new HashMap<>();
 
     Recipes(Tenure tenure) {
         this.tenure = tenure;
-        sessions = tenure.webSessions();
     }
 
     void run(Command command, Event reply) throws InterruptedException {
@@ -44,13 +48,13 @@ final class Recipes {
             case "report" -> registration(command).report(command.isSet("healthy") ? Health.passing("") : Health.critical(""));
             case "deregister" -> registration(command).close();
             case "discover" -> describe(lists.computeIfAbsent(command.text("service"), tenure.services()::follow), reply);
-            case "config" -> describe(readers.computeIfAbsent(command.text("set"), set -> tenure.config(set).follow()), reply);
-            case "web_create" -> sessions.create(
-                    newToken(reply), WebContent.of(command.text("user")).withIdle(Duration.ofMinutes(30)).with("count", 0));
-            case "web_get" -> describe(sessions.resume(List.of(command.text("token"))), reply);
-            case "web_increment" -> describe(sessions.change(sessionId(command), old -> old.with("count", countIn(old) + 1)), reply);
-            case "web_rotate" -> sessions.rotate(sessionId(command), newToken(reply));
-            case "web_end" -> sessions.end(sessionId(command));
+            case "config" -> describe(readers.computeIfAbsent(command.text("set"), set -> follow(tenure.config(set), command)), reply);
+            case "web_create" -> sessions(command).create(newToken(reply), newContent(command));
+            case "web_get" -> describe(sessions(command).resume(List.of(command.text("token"))), reply);
+            case "web_increment" -> describe(increment(command), reply);
+            case "web_rotate" -> sessions(command).rotate(sessionId(command), newToken(reply));
+            case "web_end" -> sessions(command).end(sessionId(command));
+            case "web_end_user" -> sessions(command).endAll(command.text("user"));
             case "map_put" -> map(command).put(command.text("key"), command.text("value"), command.millis("ttl_ms"));
             case "map_add" ->
                     reply.with("done", map(command).putIfAbsent(command.text("key"), command.text("value"), command.millis("ttl_ms")));
@@ -90,6 +94,28 @@ final class Recipes {
         } else {
             reply.with("user", session.content().user()).with("count", countIn(session.content()));
         }
+    }
+
+    private static ConfigReader follow(ConfigSet set, Command command) {
+        return command.has("file") ? set.follow(Path.of(command.text("file"))) : set.follow();
+    }
+
+    private WebSessions sessions(Command command) {
+        return command.has("namespace") ? tenure.webSessions(command.text("namespace")) : tenure.webSessions();
+    }
+
+    private static WebContent newContent(Command command) {
+        WebContent content = WebContent.of(command.text("user")).with("count", 0);
+        return command.has("idle_ms") ? content.withIdle(command.millis("idle_ms")) : content;
+    }
+
+    /** Returns the session with the highest count. */
+    private WebSession increment(Command command) {
+        WebSessions sessions = sessions(command);
+        WebSessionId id = sessionId(command);
+        List<CompletableFuture<WebSession>> changes = IntStream.range(0, command.has("times") ? command.count("times") : 1)
+                .mapToObj(i -> sessions.changeAsync(id, old -> old.with("count", countIn(old) + 1))).toList();
+        return changes.stream().map(Blocking::join).max(Comparator.comparingLong(session -> countIn(session.content()))).orElseThrow();
     }
 
     private static long countIn(WebContent content) {

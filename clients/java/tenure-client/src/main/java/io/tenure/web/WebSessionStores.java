@@ -2,14 +2,28 @@ package io.tenure.web;
 
 import java.time.Duration;
 
-/** The part of a client that stores web sessions. */
+/** The part of a client that stores web sessions. Stores are cheap, and all with the same namespace see the same sessions. */
 public interface WebSessionStores {
-    /** Returns a store whose sessions last as long as they are in use. Stores are cheap, and all of them see the same sessions. */
-    WebSessions webSessions();
+    /**
+     * Returns a store whose sessions last as long as they are in use. Their tokens are not valid in any other namespace.
+     *
+     * @param namespace names the application: 1 to 64 characters of {@code A-Za-z0-9._-}, starting with a letter or digit
+     */
+    default WebSessions webSessions(String namespace) {
+        throw new UnsupportedOperationException(getClass().getName() + " does not implement namespaces");
+    }
 
     /**
-     * Returns a store whose new sessions end after a lifetime of at least 1 s, even if they are in use. The lifetime starts again when a
-     * session without a user gets one.
+     * Like {@link #webSessions(String)}, but new sessions end after a lifetime of at least 1 s, even if they are in use. The lifetime
+     * starts again when a session without a user gets one.
      */
+    default WebSessions webSessions(String namespace, Duration lifetime) {
+        throw new UnsupportedOperationException(getClass().getName() + " does not implement namespaces");
+    }
+
+    /** Like {@link #webSessions(String)}, but shares its logins with all applications that have no namespace. The client warns once. */
+    WebSessions webSessions();
+
+    /** Like {@link #webSessions()}, with a {@linkplain #webSessions(String, Duration) lifetime}. */
     WebSessions webSessions(Duration lifetime);
 }

@@ -10,7 +10,7 @@ import org.jspecify.annotations.Nullable;
  * Stores what a website knows about its visitors. It always reads from the cluster, so it never returns an ended session.
  *
  * <pre>{@code
- * WebSessions sessions = tenure.webSessions(Duration.ofHours(12));
+ * WebSessions sessions = tenure.webSessions("shop", Duration.ofHours(12));
  * WebToken token = WebToken.random();  // give token.secret() to the browser
  * sessions.create(token, WebContent.of("alice"));
  *
@@ -21,7 +21,7 @@ import org.jspecify.annotations.Nullable;
  * }</pre>
  *
  * <p>A failed read does not mean that a session has ended, so keep the cookie. Sessions outlive the client, and do not work with etcd. The
- * client must be allowed to read and write the prefixes {@code /sessions/} and {@code /sessions-by-user/}.
+ * client's user needs the permissions of {@code tenure role allow ROLE --session-namespace shop}.
  */
 public interface WebSessions {
     /** Creates a session, with an unused token from {@link WebToken#random}. */
@@ -62,6 +62,7 @@ public interface WebSessions {
     /**
      * Passes the current content to a function, and stores the result. If another request has changed the session meanwhile, the function
      * runs again, so no change is lost. It runs on a thread of the client. If it throws, nothing is stored.
+     * Concurrent changes through one client run in order, and share their writes.
      *
      * @throws WebSessionEndedException if the session has ended; it stays ended
      */

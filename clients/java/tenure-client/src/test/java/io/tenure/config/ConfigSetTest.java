@@ -142,6 +142,24 @@ class ConfigSetTest extends SharedServer {
     }
 
     @Test
+    void aReaderWithAPasswordStartsWithItsFileAndLogsInLater(@TempDir Path directory) throws IOException {
+        try (TenureServer secured = TenureServer.start(); Proxy proxy = Proxy.to(secured.endpoint())) {
+            secured.run("config", "set", "saved", "n", "2");
+            Auth.enable(secured, "/config");
+            for (Runnable outage : new Runnable[] {proxy::down, proxy::silence}) {
+                Path file = Files.write(directory.resolve("saved.json"), Collections.singleton("{\"n\":1}"));
+                outage.run();
+                try (Tenure cutOff = Auth.user(secured).endpoints(proxy.endpoint()).requestTimeout(ofSeconds(2)).build()) {
+                    ConfigReader reader = cutOff.config("saved").follow(file);
+                    assertThat(reader.latest().get("n")).isEqualTo(1L);
+                    proxy.restore();
+                    eventually(() -> assertThat(reader.latest().get("n")).isEqualTo(2L));
+                }
+            }
+        }
+    }
+
+    @Test
     void damagedSetsAreErrors() {
         assertThatThrownBy(tenure.config("damaged")::follow).isInstanceOf(NotFoundException.class);
         for (String text : new String[] {"", "[]", "{} x", "{\"extends\":1}", "{\"extends\":\"damaged\"}", "{\"extends\":\"none\"}",

@@ -8,26 +8,26 @@ import com.google.protobuf.ByteString;
 import io.tenure.config.Config;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.runtime.Clock;
-import io.tenure.internal.runtime.Log;
 import java.io.FileOutputStream;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
 import java.util.Arrays;
+import java.util.function.Consumer;
 
-/** The file in which a reader keeps its last version. Its methods block, and are called one at a time. */
-final class ConfigFile {
+/** The file in which a reader or the starter keeps the last version of a set. Its methods block, and are called one at a time. */
+public final class ConfigFile {
     private final Path path;
-    private final Log log;
+    private final Consumer<String> warn;
     private boolean hasWarned;
 
-    ConfigFile(Path path, Log log) {
+    public ConfigFile(Path path, Consumer<String> warn) {
         this.path = path.toAbsolutePath();
-        this.log = log;
+        this.warn = warn;
     }
 
-    Config load() throws IOException {
+    public Config load() throws IOException {
         return new ConfigView(Json.parseObject(ByteString.copyFrom(Files.readAllBytes(path))), 0);
     }
 
@@ -36,7 +36,7 @@ final class ConfigFile {
     }
 
     /** Writes the file unless it has these items. */
-    void save(Config config) {
+    public void save(Config config) {
         byte[] content = (config.toJson() + "\n").getBytes(UTF_8);
         try {
             if (!Files.exists(path)) {
@@ -49,7 +49,7 @@ final class ConfigFile {
             hasWarned = false;
         } catch (IOException e) {
             if (!hasWarned) {
-                log.warn("cannot save the configuration in " + quote(path.toString()) + ": " + quote(e.toString()));
+                warn.accept("cannot save the configuration in " + quote(path.toString()) + ": " + quote(e.toString()));
             }
             hasWarned = true;
         }

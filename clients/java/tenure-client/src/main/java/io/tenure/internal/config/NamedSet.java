@@ -59,7 +59,7 @@ public final class NamedSet implements ConfigSet {
 
     @Override
     public CompletableFuture<ConfigReader> followAsync(Path file) {
-        ConfigFile saved = new ConfigFile(Arguments.present("file", file), core.loop.log);
+        ConfigFile saved = new ConfigFile(Arguments.present("file", file), core.loop.log::warn);
         return core.loop.submit(cancelled -> new ConfigFollower(core, name, saved).start(), ConfigReader::close);
     }
 

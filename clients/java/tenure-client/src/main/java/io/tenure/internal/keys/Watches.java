@@ -48,6 +48,11 @@ public final class Watches implements Subscription {
 
         /** Says that the server has created the watch. This repeats on each new stream. */
         default void created() {}
+
+        /** Says whether events must also have the key as it was before. */
+        default boolean needsPreviousValues() {
+            return false;
+        }
     }
 
     private static final Rpc<WatchRequest, WatchResponse> WATCH =
@@ -196,7 +201,7 @@ public final class Watches implements Subscription {
             creating.add(entry);
             ask(WatchRequest.newBuilder().setCreateRequest(WatchCreateRequest.newBuilder()
                     .setWatchId(entry.id).setKey(entry.keyRange.key).setRangeEnd(entry.keyRange.end)
-                    .setStartRevision(entry.reached + 1)).build());
+                    .setStartRevision(entry.reached + 1).setPrevKv(entry.listener.needsPreviousValues())).build());
         }
     }
 

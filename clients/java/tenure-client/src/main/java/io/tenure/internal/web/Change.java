@@ -1,149 +1,21 @@
 package io.tenure.internal.web;
 
-import static io.tenure.internal.runtime.Clock.MILLISECOND;
-import static java.util.concurrent.CompletableFuture.completedFuture;
-
-import com.google.protobuf.ByteString;
-import io.tenure.NotFoundException;
-import io.tenure.UnavailableException;
-import io.tenure.etcd.KeyValue;
-import io.tenure.etcd.RequestOp;
-import io.tenure.etcd.TxnRequest;
-import io.tenure.etcd.TxnResponse;
-import io.tenure.internal.keys.KeyRange;
-import io.tenure.internal.keys.Ops;
-import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Clock;
-import io.tenure.internal.runtime.Futures;
-import io.tenure.internal.webdata.Limits;
-import io.tenure.v1.Lease;
-import io.tenure.v1.ListRequest;
 import io.tenure.web.WebSession;
-import io.tenure.web.WebSessionEndedException;
-import io.tenure.web.WebSessionId;
-import java.util.ArrayList;
-import java.util.Collections;
-import java.util.List;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.UnaryOperator;
-import org.jspecify.annotations.Nullable;
 
-/** One change of a web session. It reads, edits and writes, until no other write has come in between. */
+/** One call that changes or rotates a web session, while it waits in a {@link ChangeQueue}. */
 final class Change {
-    /** Each conflict means that another change has succeeded. So a change makes this many attempts even if the cluster is slow. */
-    private static final int ATTEMPTS_MIN = 32;
-    private static final long LIFETIME_MILLIS_MIN = 100;
-
-    private final Core core;
-    private final SessionLeases leases;
-    private final long lifetimeMillis;
-    private final WebSessionId id;
     /** Code of the program. */
-    private final UnaryOperator<Document> edit;
-    private final long startedAt = Clock.now();
-    private final CompletableFuture<WebSession> result = new CompletableFuture<>();
-    private int attemptCount;
+    final UnaryOperator<Document> edit;
+    final SessionWriter writer;
+    final CompletableFuture<WebSession> result = new CompletableFuture<>();
+    final long startedAt = Clock.now();
+    int conflictCount;
 
-    Change(Core core, SessionLeases leases, long lifetimeMillis, WebSessionId id, UnaryOperator<Document> edit) {
-        this.core = core;
-        this.leases = leases;
-        this.lifetimeMillis = lifetimeMillis;
-        this.id = id;
+    Change(UnaryOperator<Document> edit, SessionWriter writer) {
         this.edit = edit;
-    }
-
-    CompletableFuture<WebSession> run() {
-        attempt();
-        return result;
-    }
-
-    private void attempt() {
-        attemptCount++;
-        if (attemptCount > ATTEMPTS_MIN && Clock.now() - startedAt > core.cluster.timeout) {
-            throw new UnavailableException("too many requests are changing the web session " + id + "; try again later");
-        }
-        Futures.onFailure(core.store.get(Document.key(id)).thenCompose(this::apply), result::completeExceptionally);
-    }
-
-    private CompletableFuture<Void> apply(@Nullable KeyValue stored) {
-        if (stored == null) {
-            throw new WebSessionEndedException(id);
-        }
-        Document before = Document.parse(stored);
-        long revision = stored.getModRevision();
-        return CompletableFuture.supplyAsync(() -> edit.apply(before), core.loop.callbacks())
-                .whenCompleteAsync((after, error) -> {}, core.loop)
-                .thenCompose(after -> leaseFor(before, after).thenApply(after::on))
-                .thenCompose(after -> write(before, after, revision));
-    }
-
-    private CompletableFuture<Long> leaseFor(Document before, Document after) {
-        long idle = after.idleMillis();
-        if (lifetimeMillis != 0 && before.content().user().isEmpty() && !after.content().user().isEmpty()) {
-            return grant(idle, lifetimeMillis).thenApply(Lease::getId);
-        } else if (idle < before.idleMillis()) {
-            return shorten(before.leaseId(), idle);
-        }
-        return (idle == before.idleMillis() ? Futures.done() : leases.extend(before.leaseId(), idle)).thenApply(done -> before.leaseId());
-    }
-
-    /** The server never shortens the remaining time of a lease, so the session needs a new one. */
-    private CompletableFuture<Long> shorten(long lease, long idle) {
-        return core.calls.list(ListRequest.newBuilder().addIds(lease).build()).thenCompose(found -> {
-            if (found.getLeasesCount() == 0) {
-                // The key has moved or is gone, so the write finds a conflict.
-                return completedFuture(lease);
-            }
-            return restOfLifetime(found.getLeases(0)).thenCompose(rest -> grant(idle, rest)).thenApply(Lease::getId);
-        });
-    }
-
-    private CompletableFuture<Long> restOfLifetime(Lease old) {
-        if (old.getLifetimeMs() == 0) {
-            return completedFuture(0L);
-        }
-        // The date of a grant shows the server's clock, which may differ from that of this machine.
-        return grant(Limits.MILLIS_MIN + core.cluster.timeout / MILLISECOND, 0).thenApply(probe -> {
-            long age = Math.max(probe.getGrantedAtUnixMs() - old.getGrantedAtUnixMs(), 0);
-            return Math.max(old.getLifetimeMs() - age, LIFETIME_MILLIS_MIN);
-        });
-    }
-
-    private CompletableFuture<Lease> grant(long idle, long lifetime) {
-        return leases.grant(idle, lifetime, Collections.emptyMap());
-    }
-
-    private CompletableFuture<Void> write(Document before, Document after, long revision) {
-        List<RequestOp> writes = writes(before, after);
-        if (writes.isEmpty()) {
-            result.complete(after);
-            return Futures.done();
-        }
-        TxnRequest txn = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(Document.key(id), revision)).addAllSuccess(writes).build();
-        CompletableFuture<Boolean> outcome = core.store.write(txn).thenApply(TxnResponse::getSucceeded);
-        // If the lease has just expired, the next read shows whether the session has ended.
-        return Futures.recover(outcome, NotFoundException.class, error -> completedFuture(false)).thenAccept(isWritten -> {
-            if (before.leaseId() != after.leaseId()) {
-                core.revoker.release(isWritten ? before.leaseId() : after.leaseId(), "", "");
-            }
-            if (isWritten) {
-                result.complete(after);
-            } else {
-                attempt();
-            }
-        });
-    }
-
-    private static List<RequestOp> writes(Document before, Document after) {
-        Map<ByteString, ByteString> obsolete = before.entries();
-        List<RequestOp> writes = new ArrayList<>();
-        after.entries().forEach((key, value) -> {
-            if (!value.equals(obsolete.remove(key)) || before.leaseId() != after.leaseId()) {
-                writes.add(Ops.put(key, value, after.leaseId()));
-            }
-        });
-        obsolete.keySet().forEach(key -> writes.add(Ops.delete(KeyRange.of(key))));
-        return writes;
+        this.writer = writer;
     }
 }

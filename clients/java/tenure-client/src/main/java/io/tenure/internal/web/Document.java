@@ -18,7 +18,7 @@ import org.jspecify.annotations.Nullable;
 
 /** A web session with its keys and their values. It is immutable. */
 final class Document implements WebSession {
-    static final String PREFIX = "/sessions/";
+    final Namespace namespace;
 
     private final WebSessionId id;
     private final WebContent content;
@@ -27,7 +27,8 @@ final class Document implements WebSession {
     private final @Nullable Object tower;
     private final ByteString value;
 
-    private Document(WebSessionId id, WebContent content, long leaseId, @Nullable Object tower, ByteString value) {
+    private Document(Namespace namespace, WebSessionId id, WebContent content, long leaseId, @Nullable Object tower, ByteString value) {
+        this.namespace = namespace;
         this.id = id;
         this.content = content;
         this.leaseId = leaseId;
@@ -36,16 +37,16 @@ final class Document implements WebSession {
     }
 
     /** Returns a session that has no lease yet. */
-    static Document draft(WebSessionId id, WebContent content) {
-        return new Document(id, content, 0, null, encode(content, null));
+    static Document draft(Namespace namespace, WebSessionId id, WebContent content) {
+        return new Document(namespace, id, content, 0, null, encode(content, null));
     }
 
     Document changed(WebSessionId newId, WebContent newContent) {
-        return new Document(newId, newContent, leaseId, tower, newContent.equals(content) ? value : encode(newContent, tower));
+        return new Document(namespace, newId, newContent, leaseId, tower, newContent.equals(content) ? value : encode(newContent, tower));
     }
 
     Document on(long lease) {
-        return new Document(id, content, lease, tower, value);
+        return new Document(namespace, id, content, lease, tower, value);
     }
 
     private static ByteString encode(WebContent content, @Nullable Object tower) {
@@ -62,7 +63,7 @@ final class Document implements WebSession {
         return Json.print(fields);
     }
 
-    static Document parse(KeyValue stored) {
+    static Document parse(Namespace namespace, KeyValue stored) {
         Object json = Json.parse(stored.getValue().toStringUtf8());
         Map<?, ?> fields = json instanceof Map ? (Map<?, ?>) json : Collections.emptyMap();
         Object user = fields.get("user");
@@ -75,8 +76,8 @@ final class Document implements WebSession {
             @SuppressWarnings("unchecked") // The keys of JSON objects are strings.
             WebContent content = WebContent.of((String) user).withData((Map<String, ?>) data)
                     .withIdle(Duration.ofMillis(Math.min((Long) idle, Limits.MILLIS_MAX)));
-            WebSessionId id = WebSessionId.parse(stored.getKey().substring(PREFIX.length()).toStringUtf8());
-            return new Document(id, content, stored.getLease(), fields.get("tower"), stored.getValue());
+            WebSessionId id = WebSessionId.parse(stored.getKey().substring(namespace.sessions().size()).toStringUtf8());
+            return new Document(namespace, id, content, stored.getLease(), fields.get("tower"), stored.getValue());
         } catch (InvalidArgumentException e) {
             throw damaged(stored, String.valueOf(e.getMessage()));
         }
@@ -86,22 +87,21 @@ final class Document implements WebSession {
         return new TenureException("the key " + Arguments.quote(stored.getKey()) + " is not a web session (" + reason + "); delete it");
     }
 
-    static ByteString key(WebSessionId id) {
-        return ByteString.copyFromUtf8(PREFIX + Arguments.present("ID", id));
-    }
-
-    /** Returns the prefix of a user's sessions. Without the escapes, "a" would also have the sessions of "a/b". */
-    static ByteString index(String user) {
-        return Arguments.text("user", "/sessions-by-user/" + Arguments.present("user", user).replace("%", "%25").replace("/", "%2F") + "/");
-    }
-
     Map<ByteString, ByteString> entries() {
         Map<ByteString, ByteString> entries = new LinkedHashMap<>();
-        entries.put(key(id), value);
+        entries.put(namespace.key(id), value);
+        ByteString suffix = ByteString.copyFromUtf8(id.toString());
         if (!content.user().isEmpty()) {
-            entries.put(index(content.user()).concat(ByteString.copyFromUtf8(id.toString())), ByteString.EMPTY);
+            entries.put(namespace.userIndex(content.user()).concat(suffix), ByteString.EMPTY);
+        }
+        if (namespace.hasAliases()) {
+            Aliases.of(content).forEach(alias -> entries.put(namespace.aliasIndex(alias).concat(suffix), ByteString.EMPTY));
         }
         return entries;
+    }
+
+    boolean differsOnlyInData(Document other) {
+        return id.equals(other.id) && content.user().equals(other.content.user()) && idleMillis() == other.idleMillis();
     }
 
     long idleMillis() {

@@ -22,11 +22,13 @@ import java.util.stream.Collectors;
 /** Ends all web sessions that have a key in a range, by revoking their leases. It ignores keys that are created after its start. */
 final class Ending {
     private final Core core;
+    private final Namespace namespace;
     private final KeyRange keyRange;
     private final Set<ByteString> keys = new HashSet<>();
 
-    Ending(Core core, KeyRange keyRange) {
+    Ending(Core core, Namespace namespace, KeyRange keyRange) {
         this.core = core;
+        this.namespace = namespace;
         this.keyRange = keyRange;
     }
 
@@ -52,7 +54,7 @@ final class Ending {
 
     /** Another request may have ended a session that a strict cache still has. Only the response to a write waits for the caches. */
     private CompletableFuture<Void> awaitCaches() {
-        TxnRequest nothing = Ops.all(Ops.delete(KeyRange.of(ByteString.copyFromUtf8(Document.PREFIX))));
+        TxnRequest nothing = Ops.all(Ops.delete(KeyRange.of(namespace.sessions())));
         // A user without this permission cannot have ended a session.
         return Errors.ignoreDenial(core.cluster.call(Rpc.TXN, nothing));
     }

@@ -15,13 +15,13 @@ import io.tenure.v1.Lease;
 import io.tenure.v1.NewLease;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
-import java.util.stream.Collectors;
 
 /** Grants and renews the leases of web sessions. It collects renewals, because a session has many requests. */
 final class SessionLeases {
@@ -35,10 +35,17 @@ final class SessionLeases {
     private final Map<Long, Long> deadlines = new LinkedHashMap<>(16, 0.75f, true);
     /** The leases to renew, by their idle timeout in milliseconds. */
     private final Map<Long, Set<Long>> batches = new HashMap<>();
+    /** The batches that have no response yet. Closing the client waits for them too. */
+    private final Set<CompletableFuture<Void>> unanswered = new HashSet<>();
 
     SessionLeases(Core core) {
         this.core = core;
         core.loop.execute(() -> core.loop.onClose(this::flushAll));
+        // Timers and responses may be lost.
+        core.loop.onRepair(() -> {
+            unanswered.clear();
+            flushAll();
+        });
     }
 
     CompletableFuture<Lease> grant(long idleMillis, long lifetimeMillis, Map<ByteString, ByteString> entries) {
@@ -64,13 +71,14 @@ final class SessionLeases {
     }
 
     private CompletableFuture<?> flushAll() {
-        return Futures.all(new ArrayList<>(batches.keySet()).stream().map(this::flush).collect(Collectors.toList()));
+        new ArrayList<>(batches.keySet()).forEach(this::flush);
+        return Futures.all(unanswered);
     }
 
-    private CompletableFuture<Void> flush(long idleMillis) {
+    private void flush(long idleMillis) {
         Set<Long> leases = batches.remove(idleMillis);
         if (leases == null) {
-            return Futures.done();
+            return;
         }
         // After this time, the visitors count as idle. That limits the batches that wait during an outage.
         long end = Clock.now() + Clock.fromMillis(idleMillis);
@@ -81,7 +89,8 @@ final class SessionLeases {
         }
         CompletableFuture<Void> all = Futures.all(renewals);
         Futures.onFailure(all, error -> core.loop.log.warn("cannot renew " + leases.size() + " web sessions: " + error.getMessage()));
-        return all;
+        unanswered.add(all);
+        Futures.always(all, () -> unanswered.remove(all));
     }
 
     CompletableFuture<Void> extend(long lease, long idleMillis) {
@@ -94,7 +103,7 @@ final class SessionLeases {
             // These have ended, or their lifetime is nearly over.
             answer.response.getExceptionsList().forEach(lease -> remember(lease.getId(), answer.sent, lease.getRemainingMs()));
             if (answer.response.getRefusedCount() > 0) {
-                throw new PermissionException("the user may not renew web sessions; let it write /sessions/ and /sessions-by-user/");
+                throw new PermissionException("the user may not renew web sessions; grant that with `tenure role allow`");
             }
         });
     }

@@ -3,6 +3,7 @@ package io.tenure.internal.web;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import com.google.protobuf.ByteString;
+import io.tenure.Watch;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.internal.keys.KeyRange;
@@ -35,26 +36,26 @@ public final class WebStore implements WebSessions {
 
     private final Core core;
     private final SessionLeases leases;
+    private final Map<ByteString, ChangeQueue> queues;
+    private final Namespace namespace;
     /** 0 means no limit. */
     private final long lifetimeMillis;
 
-    public WebStore(Core core) {
-        this(core, new SessionLeases(core), 0);
-    }
-
-    private WebStore(Core core, SessionLeases leases, long lifetimeMillis) {
+    WebStore(Core core, SessionLeases leases, Map<ByteString, ChangeQueue> queues, Namespace namespace, long lifetimeMillis) {
         this.core = core;
         this.leases = leases;
+        this.queues = queues;
+        this.namespace = namespace;
         this.lifetimeMillis = lifetimeMillis;
     }
 
     public WebSessions withLifetime(Duration lifetime) {
-        return new WebStore(core, leases, Limits.millis("lifetime", lifetime));
+        return new WebStore(core, leases, queues, namespace, Limits.millis("lifetime", lifetime));
     }
 
     @Override
     public CompletableFuture<WebSession> createAsync(WebToken token, WebContent content) {
-        Document draft = Document.draft(Arguments.present("token", token).id(), Arguments.present("content", content));
+        Document draft = Document.draft(namespace, Arguments.present("token", token).id(), Arguments.present("content", content));
         return core.loop.submit(() -> SingleUseToken.spend(token, () -> store(draft)));
     }
 
@@ -64,12 +65,12 @@ public final class WebStore implements WebSessions {
 
     @Override
     public CompletableFuture<@Nullable WebSession> getAsync(WebSessionId id) {
-        ByteString key = Document.key(id);
+        ByteString key = namespace.key(id);
         return core.loop.submit(() -> read(key));
     }
 
     private CompletableFuture<@Nullable WebSession> read(ByteString key) {
-        return core.store.get(key).thenApply(stored -> stored == null ? null : Document.parse(stored));
+        return core.store.get(key).thenApply(stored -> stored == null ? null : Document.parse(namespace, stored));
     }
 
     @Override
@@ -82,13 +83,14 @@ public final class WebStore implements WebSessions {
         if (!tokens.hasNext()) {
             return completedFuture(null);
         }
-        CompletableFuture<@Nullable WebSession> found = read(Document.key(tokens.next().id()));
+        CompletableFuture<@Nullable WebSession> found = read(namespace.key(tokens.next().id()));
         return found.thenCompose(session -> session == null ? resumeFirst(tokens) : renew(session).thenCompose(done -> found));
     }
 
     @Override
     public CompletableFuture<Void> touchAsync(WebSession session) {
         Arguments.require(session instanceof Document, "pass a web session that the store has returned");
+        Arguments.require(((Document) session).namespace.isSameAs(namespace), "the web session belongs to another namespace");
         return core.loop.submit(() -> renew(session));
     }
 
@@ -98,16 +100,27 @@ public final class WebStore implements WebSessions {
 
     @Override
     public CompletableFuture<WebSession> changeAsync(WebSessionId id, UnaryOperator<WebContent> change) {
+        Arguments.present("ID", id);
         Arguments.present("function", change);
         UnaryOperator<Document> edit = old -> old.changed(id, Arguments.present("result of the function", change.apply(old.content())));
-        return core.loop.submit(new Change(core, leases, lifetimeMillis, Arguments.present("ID", id), edit)::run);
+        return core.loop.submit(() -> enqueue(id, edit));
     }
 
     @Override
     public CompletableFuture<WebSession> rotateAsync(WebSessionId id, WebToken token) {
         WebSessionId newId = Arguments.present("token", token).id();
-        Change change = new Change(core, leases, lifetimeMillis, Arguments.present("ID", id), old -> old.changed(newId, old.content()));
-        return core.loop.submit(() -> SingleUseToken.spend(token, change::run));
+        Arguments.present("ID", id);
+        return core.loop.submit(() -> SingleUseToken.spend(token, () -> enqueue(id, old -> old.changed(newId, old.content()))));
+    }
+
+    private CompletableFuture<WebSession> enqueue(WebSessionId id, UnaryOperator<Document> edit) {
+        Change change = new Change(edit, new SessionWriter(core, leases, lifetimeMillis));
+        queues.computeIfAbsent(namespace.key(id), key -> {
+            ChangeQueue queue = new ChangeQueue(core, namespace, id);
+            Futures.always(queue.drained, () -> queues.remove(key, queue));
+            return queue;
+        }).add(change);
+        return change.result;
     }
 
     @Override
@@ -116,11 +129,11 @@ public final class WebStore implements WebSessions {
         if (previous == null) {
             return createAsync(token, content);
         }
-        ByteString oldKey = Document.key(previous);
+        ByteString oldKey = namespace.key(previous);
         WebSessionId id = Arguments.present("token", token).id();
         return core.loop.submit(() -> SingleUseToken.spend(token, () -> read(oldKey)
-                .thenCompose(old -> store(Document.draft(id, old == null ? content : inherit(old.content(), content))))
-                .thenCompose(session -> new Ending(core, KeyRange.of(oldKey)).run().thenApply(count -> session))));
+                .thenCompose(old -> store(Document.draft(namespace, id, old == null ? content : inherit(old.content(), content))))
+                .thenCompose(session -> new Ending(core, namespace, KeyRange.of(oldKey)).run().thenApply(count -> session))));
     }
 
     private static WebContent inherit(WebContent old, WebContent content) {
@@ -134,7 +147,7 @@ public final class WebStore implements WebSessions {
 
     @Override
     public CompletableFuture<List<WebSession>> ofUserAsync(String user) {
-        ByteString prefix = Document.index(user);
+        ByteString prefix = namespace.userIndex(user);
         return core.loop.submit(() -> core.store.load(KeyRange.prefix(prefix).range()).thenCompose(index -> {
             List<WebSession> sessions = new ArrayList<>();
             CompletableFuture<Void> reads = Futures.done();
@@ -152,22 +165,34 @@ public final class WebStore implements WebSessions {
         for (KeyValue entry : entries) {
             WebSessionId id = WebSessionId.tryParse(entry.getKey().substring(prefix.size()).toStringUtf8());
             if (id != null) {
-                reads.addSuccess(Ops.read(Document.key(id)));
+                reads.addSuccess(Ops.read(namespace.key(id)));
             }
         }
         return core.store.commit(reads.build()).thenApply(found -> found.getResponsesList().stream()
-                .flatMap(read -> read.getResponseRange().getKvsList().stream()).map(Document::parse).collect(Collectors.toList()));
+                .flatMap(read -> read.getResponseRange().getKvsList().stream())
+                .map(stored -> Document.parse(namespace, stored)).collect(Collectors.toList()));
     }
 
     @Override
     public CompletableFuture<Boolean> endAsync(WebSessionId id) {
-        Ending ending = new Ending(core, KeyRange.of(Document.key(id)));
+        Ending ending = new Ending(core, namespace, KeyRange.of(namespace.key(id)));
         return core.loop.submit(() -> ending.run().thenApply(count -> count > 0));
     }
 
     @Override
     public CompletableFuture<Integer> endAllAsync(String user) {
         Arguments.require(!Arguments.present("user", user).isEmpty(), "the user must not be empty");
-        return core.loop.submit(new Ending(core, KeyRange.prefix(Document.index(user)))::run);
+        return core.loop.submit(new Ending(core, namespace, KeyRange.prefix(namespace.userIndex(user)))::run);
+    }
+
+    /** Ends all sessions that have one of the {@link Aliases}, and returns their number. */
+    public CompletableFuture<Integer> endByAliasAsync(String alias) {
+        Arguments.require(namespace.hasAliases(), "cannot find the sessions to end; set tenure.web-sessions.namespace");
+        return core.loop.submit(new Ending(core, namespace, KeyRange.prefix(namespace.aliasIndex(alias)))::run);
+    }
+
+    /** Reports what happens to the sessions of the namespace from now on, whichever program causes it. */
+    public CompletableFuture<Watch> watchAsync(SessionListener listener) {
+        return core.loop.submit(cancelled -> SessionFeed.start(core, namespace, listener), Watch::close);
     }
 }
