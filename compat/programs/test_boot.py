@@ -1,4 +1,4 @@
-"""Two instances of clients/java/shop, on Spring Boot 3 and 4, share a login, a lock and a scheduled task."""
+"""Two instances of clients/java/shop, on Spring Boot 3 and 4, share a login, a configuration set, a lock and a scheduled task."""
 
 import re
 from concurrent.futures import ThreadPoolExecutor
@@ -28,6 +28,9 @@ class Shop:
         response = requests.post(f"http://127.0.0.1:{self.port}{path}", cookies=cookies, timeout=DEADLINE_SECONDS)
         response.raise_for_status()
         return response
+
+    def banner(self):
+        return requests.get(f"http://127.0.0.1:{self.port}/banner", timeout=DEADLINE_SECONDS).text
 
 
 def user_at(port, cookies):
@@ -60,7 +63,9 @@ def test_one_application_continues_without_the_other_and_the_leader(processes, t
     orders, reports = journals = [processes.directory / name for name in ("orders", "reports")]
     for journal in journals:
         journal.touch()
+    tenure.configure("shop", "shop.banner", "open")
     victim, survivor = (Shop(processes, name, tenure.cluster) for name in names)
+    assert (victim.banner(), survivor.banner()) == ("open", "open")
     nginx = start_guard(processes, tenure.agent)
 
     cookies = victim.post("/login?user=alice").cookies
@@ -91,6 +96,9 @@ def test_one_application_continues_without_the_other_and_the_leader(processes, t
     assert orders.read_text().count("ends") == 25
     for journal in journals:
         assert take_turns(journal.read_text())
+
+    tenure.configure("shop", "shop.banner", "sale")
+    wait_for("the new banner", lambda: survivor.banner() == "sale")
 
     assert user_at(survivor.port, cookies) == "alice"
     wait_for("nginx to accept the login", lambda: user_at(nginx, cookies) == "alice")

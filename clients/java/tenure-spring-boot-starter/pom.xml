@@ -15,6 +15,7 @@
     <maven.compiler.release>17</maven.compiler.release>
     <boot.version>3.5.16</boot.version>
     <boot4.version>4.2.0</boot4.version>
+    <cloud.version>4.3.0</cloud.version>
     <shedlock.version>7.10.1</shedlock.version>
     <!-- Applications on Boot 3 do not have this jar. -->
     <maven.test.dependency.excludes>org.springframework.boot:spring-boot-health</maven.test.dependency.excludes>
@@ -68,6 +69,17 @@
     <dependency>
       <groupId>org.springframework.session</groupId>
       <artifactId>spring-session-core</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.security</groupId>
+      <artifactId>spring-security-oauth2-client</artifactId>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.cloud</groupId>
+      <artifactId>spring-cloud-context</artifactId>
+      <version>${cloud.version}</version>
       <optional>true</optional>
     </dependency>
     <dependency>
@@ -137,6 +149,11 @@
       <scope>test</scope>
     </dependency>
     <dependency>
+      <groupId>org.springframework.security</groupId>
+      <artifactId>spring-security-oauth2-jose</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-starter-actuator</artifactId>
       <scope>test</scope>
@@ -193,6 +210,7 @@
       <id>boot4</id>
       <properties>
         <boot.version>${boot4.version}</boot.version>
+        <cloud.version>5.1.0</cloud.version>
         <maven.test.dependency.excludes>none:none</maven.test.dependency.excludes>
         <failIfNoTests>true</failIfNoTests>
       </properties>

@@ -7,6 +7,6 @@ import org.springframework.boot.autoconfigure.SpringBootApplication;
 @SpringBootApplication
 public class Main {
     public static void main(String[] arguments) {
-        SpringApplication.run(Main.class, "--server.address=127.0.0.1", "--server.port=${PORT}");
+        SpringApplication.run(Main.class, "--server.address=127.0.0.1", "--server.port=${PORT}", "--tenure.web-sessions.namespace=shop");
     }
 }

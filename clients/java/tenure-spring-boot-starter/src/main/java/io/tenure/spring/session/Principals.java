@@ -1,5 +1,6 @@
 package io.tenure.spring.session;
 
+import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import org.jspecify.annotations.Nullable;
@@ -9,6 +10,7 @@ import org.springframework.expression.spel.support.StandardEvaluationContext;
 import org.springframework.expression.spel.support.StandardTypeLocator;
 import org.springframework.session.FindByIndexNameSessionRepository;
 import org.springframework.session.Session;
+import org.springframework.util.ClassUtils;
 
 /** Finds the user of a session in its attributes. The agent accepts each session that has a user. */
 final class Principals {
@@ -22,6 +24,8 @@ final class Principals {
                 and !(authentication instanceof T(org.springframework.security.authentication.AnonymousAuthenticationToken))
                 ? authentication.name : null""");
 
+    private static final boolean HAS_OIDC = ClassUtils.isPresent(OidcLogouts.INTERFACE, Principals.class.getClassLoader());
+
     private Principals() {}
 
     static boolean dependsOn(Set<String> attributes) {
@@ -33,6 +37,11 @@ final class Principals {
         Object name = session.getAttribute(NAME);
         Object context = session.getAttribute(CONTEXT);
         return Objects.toString(name == null && context != null ? userOf(context) : name, "");
+    }
+
+    /** Returns the names by which an OpenID provider can end the session. */
+    static List<String> aliasesOf(Session session) {
+        return HAS_OIDC ? OidcLogouts.aliasesOf(session.getAttribute(CONTEXT)) : List.of();
     }
 
     private static @Nullable Object userOf(Object context) {

@@ -4,6 +4,7 @@ import static java.util.Objects.requireNonNull;
 
 import io.tenure.InvalidArgumentException;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.web.Aliases;
 import io.tenure.web.WebContent;
 import io.tenure.web.WebSession;
 import io.tenure.web.WebSessionEndedException;
@@ -15,6 +16,7 @@ import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
@@ -30,13 +32,16 @@ public final class TenureSession implements Session {
     static final Duration NEVER = Duration.ofDays(36_500);
     /** The attribute through which {@link TokenResolver} gets a new token. It is neither listed nor stored. */
     static final String NEW_TOKEN = TenureSession.class.getName() + ".NEW_TOKEN";
-    /** Spring adds these for session-scoped beans. They are not stored: no event would run them, and they can name any method. */
+    /** Spring adds these for session-scoped beans. They are not stored, because they can name any method. */
     private static final String DESTRUCTION_CALLBACKS =
             "org.springframework.web.context.request.ServletRequestAttributes.DESTRUCTION_CALLBACK.";
 
     private static final String TIMES = "@spring";
     private static final String CREATED = "created_ms";
     private static final String ACCESSED = "accessed_ms";
+
+    /** Null if the application has none. */
+    final @Nullable String namespace;
 
     private final WebSessions store;
     private final Attributes attributes;
@@ -52,9 +57,10 @@ public final class TenureSession implements Session {
     private Duration storedIdle;
 
     /** Starts a session that the first save creates. */
-    TenureSession(WebSessions store, AttributeCodec codec, Duration idle) {
+    TenureSession(WebSessions store, @Nullable String namespace, AttributeCodec codec, Duration idle) {
         WebToken token = WebToken.random();
         this.store = store;
+        this.namespace = namespace;
         this.idle = idle;
         storedIdle = idle;
         attributes = new Attributes(codec, Map.of());
@@ -64,10 +70,12 @@ public final class TenureSession implements Session {
         accessedAt = createdAt;
     }
 
-    TenureSession(WebSessions store, AttributeCodec codec, WebSession stored) {
+    TenureSession(WebSessions store, @Nullable String namespace, AttributeCodec codec, WebSession stored) {
         Map<String, @Nullable Object> data = new HashMap<>(stored.content().data());
         Object times = data.remove(TIMES);
+        data.remove(Aliases.ENTRY);
         this.store = store;
+        this.namespace = namespace;
         this.stored = stored;
         attributes = new Attributes(codec, data);
         id = stored.id();
@@ -120,7 +128,7 @@ public final class TenureSession implements Session {
 
     @Override
     public void setAttribute(String name, @Nullable Object value) {
-        if (TIMES.equals(name) || NEW_TOKEN.equals(name)) {
+        if (TIMES.equals(name) || Aliases.ENTRY.equals(name) || NEW_TOKEN.equals(name)) {
             throw new InvalidArgumentException("the attribute " + name + " is reserved; choose another name");
         }
         if (!Arguments.present("name of the attribute", name).startsWith(DESTRUCTION_CALLBACKS)) {
@@ -175,7 +183,7 @@ public final class TenureSession implements Session {
         return idle.compareTo(NEVER) >= 0 ? Duration.ofSeconds(-1) : idle;
     }
 
-    /** Says whether a write has found that the session has ended. The cluster decides that, not the clock of this machine. */
+    /** Says whether a write or an event has shown that the session has ended. The cluster decides that, not the clock of this machine. */
     @Override
     public boolean isExpired() {
         return hasEnded;
@@ -205,10 +213,15 @@ public final class TenureSession implements Session {
     /** Applies only what this request has changed, so that concurrent requests keep each other's changes. */
     private UnaryOperator<WebContent> edit(Map<String, @Nullable Object> changes, @Nullable Duration newIdle) {
         String newUser = Principals.dependsOn(changes.keySet()) ? Principals.of(this) : null;
+        List<String> aliases = newUser == null || namespace == null ? List.of() : Principals.aliasesOf(this);
         return content -> {
             Map<String, @Nullable Object> data = new LinkedHashMap<>(content.data());
             changes.forEach((name, entry) -> data.compute(name, (key, old) -> entry));
             data.put(TIMES, Map.of(CREATED, createdAt.toEpochMilli(), ACCESSED, accessedAt.toEpochMilli()));
+            // The session still belongs to its login at the provider if the application replaces the principal.
+            if (!Aliases.of(content).containsAll(aliases)) {
+                data.put(Aliases.ENTRY, aliases);
+            }
             String user = data.containsKey(Principals.EXPIRED) ? "" : Objects.requireNonNullElse(newUser, content.user());
             return content.withData(data).withUser(user).withIdle(Objects.requireNonNullElse(newIdle, content.idle()));
         };
@@ -228,7 +241,7 @@ public final class TenureSession implements Session {
         }
     }
 
-    private void markEnded() {
+    void markEnded() {
         hasEnded = true;
         newToken = null;
     }

@@ -5,6 +5,7 @@ import io.tenure.spring.internal.EarlyPostProcessor;
 import io.tenure.web.WebSessions;
 import jakarta.servlet.DispatcherType;
 import java.time.Duration;
+import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
@@ -16,7 +17,9 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplicat
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.web.servlet.DelegatingFilterProxyRegistrationBean;
 import org.springframework.context.ApplicationContext;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
 import org.springframework.session.Session;
 import org.springframework.session.SessionRepository;
 import org.springframework.session.config.annotation.web.http.EnableSpringHttpSession;
@@ -43,6 +46,7 @@ import org.springframework.session.web.http.SessionRepositoryFilter;
 @ConditionalOnMissingBean(SessionRepository.class)
 @EnableConfigurationProperties(TenureSessionProperties.class)
 @EnableSpringHttpSession
+@Import(OidcConfiguration.class)
 public final class TenureSessionAutoConfiguration {
     static final String BOOT_3 = "org.springframework.boot.autoconfigure.session.SessionAutoConfiguration";
     static final String BOOT_4 = "org.springframework.boot.session.autoconfigure.SessionAutoConfiguration";
@@ -51,10 +55,22 @@ public final class TenureSessionAutoConfiguration {
 
     @Bean
     TenureSessionRepository sessionRepository(Tenure tenure, TenureSessionProperties properties, ApplicationContext context) {
-        Duration lifetime = properties.lifetime();
-        WebSessions store = lifetime == null ? tenure.webSessions() : tenure.webSessions(lifetime);
+        WebSessions store = openStore(tenure, properties.namespace(), properties.lifetime());
         AttributeCodec codec = new AttributeCodec(new AllowedClasses(properties.allowedClasses()), context.getClassLoader());
-        return new TenureSessionRepository(tenure, store, codec, new BootSettings(context).idle());
+        return new TenureSessionRepository(tenure, store, properties.namespace(), codec, new BootSettings(context).idle());
+    }
+
+    private static WebSessions openStore(Tenure tenure, @Nullable String namespace, @Nullable Duration lifetime) {
+        if (namespace == null) {
+            return lifetime == null ? tenure.webSessions() : tenure.webSessions(lifetime);
+        }
+        return lifetime == null ? tenure.webSessions(namespace) : tenure.webSessions(namespace, lifetime);
+    }
+
+    @Bean
+    SessionEvents tenureSessionEvents(
+            TenureSessionRepository repository, TenureSessionProperties properties, ConfigurableApplicationContext context) {
+        return new SessionEvents(repository, properties.events(), context);
     }
 
     @Bean

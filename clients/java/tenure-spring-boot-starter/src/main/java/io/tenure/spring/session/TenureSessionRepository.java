@@ -4,6 +4,7 @@ import io.tenure.LeaseFilter;
 import io.tenure.LeaseInfo;
 import io.tenure.Tenure;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.web.WebStore;
 import io.tenure.web.WebSession;
 import io.tenure.web.WebSessionId;
 import io.tenure.web.WebSessions;
@@ -14,11 +15,12 @@ import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 import org.springframework.session.FindByIndexNameSessionRepository;
 
 /**
- * Stores the sessions of Spring Session. It publishes no events when sessions start or end.
+ * Stores the sessions of Spring Session.
  *
  * <p>IDs are not secret, so never authenticate a visitor with {@link #findById}. The filter accepts only tokens.
  */
@@ -28,32 +30,36 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
 
     private final Tenure tenure;
     private final WebSessions store;
+    private final @Nullable String namespace;
     private final AttributeCodec codec;
     private final Duration idle;
 
-    TenureSessionRepository(Tenure tenure, WebSessions store, AttributeCodec codec, Duration idle) {
+    TenureSessionRepository(Tenure tenure, WebSessions store, @Nullable String namespace, AttributeCodec codec, Duration idle) {
         this.tenure = tenure;
         this.store = store;
+        this.namespace = namespace;
         this.codec = codec;
         this.idle = idle;
     }
 
     @Override
     public TenureSession createSession() {
-        return new TenureSession(store, codec, idle);
+        return new TenureSession(store, namespace, codec, idle);
     }
 
     /** Writes the attributes that were set or removed. If the session has ended, it stays ended. */
     @Override
     public void save(TenureSession session) {
-        Arguments.present("session", session).save();
+        boolean isOwn = Objects.equals(Arguments.present("session", session).namespace, namespace);
+        Arguments.require(isOwn, "the web session belongs to another namespace");
+        session.save();
     }
 
     @Override
     public @Nullable TenureSession findById(String id) {
         WebSessionId parsed = WebSessionId.tryParse(id);
         WebSession found = parsed == null ? null : store.get(parsed);
-        return found == null ? null : new TenureSession(store, codec, found);
+        return found == null ? null : adapt(found);
     }
 
     @Override
@@ -72,12 +78,21 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
             List<WebSession> found = store.ofUser(indexValue);
             Map<Long, Instant> renewals = lastRenewals(found);
             for (WebSession stored : found) {
-                TenureSession session = new TenureSession(store, codec, stored);
+                TenureSession session = adapt(stored);
                 session.noteRenewal(renewals.getOrDefault(stored.leaseId(), Instant.MIN));
                 sessions.put(session.getId(), session);
             }
         }
         return sessions;
+    }
+
+    TenureSession adapt(WebSession stored) {
+        return new TenureSession(store, namespace, codec, stored);
+    }
+
+    /** Returns the store with the calls that are not in the client's public API. */
+    WebStore internalStore() {
+        return (WebStore) store;
     }
 
     /** If a user has too many sessions, Spring Security ends the one that was unused for the longest time. */

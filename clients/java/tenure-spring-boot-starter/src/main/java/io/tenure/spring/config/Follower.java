@@ -1,0 +1,71 @@
+package io.tenure.spring.config;
+
+import io.tenure.Tenure;
+import io.tenure.config.ConfigReader;
+import io.tenure.internal.runtime.Blocking;
+import io.tenure.spring.internal.BackgroundTask;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Semaphore;
+import org.springframework.context.ApplicationListener;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.event.ContextClosedEvent;
+import org.springframework.core.Ordered;
+
+/**
+ * Passes each new version of the imported sets to an {@link Updater}, until the application closes. It has its own client, because the
+ * application's client can have other settings, even from one of the sets.
+ */
+final class Follower implements ApplicationListener<ContextClosedEvent>, Ordered {
+    private final ConfigurableApplicationContext context;
+    private final Tenure client;
+    private final Updater updater;
+    private final List<BackgroundTask> tasks = new CopyOnWriteArrayList<>();
+    private volatile boolean isClosed;
+
+    private Follower(ConfigurableApplicationContext context, Tenure client, List<ImportedSet> sets) {
+        this.context = context;
+        this.client = client;
+        updater = new Updater(context, sets);
+    }
+
+    static void start(ConfigurableApplicationContext context, Tenure client, List<ImportedSet> sets) {
+        Follower follower = new Follower(context, client, sets);
+        context.addApplicationListener(follower);
+        sets.forEach(ImportedSet::saveCopy);
+        sets.forEach(set -> follower.tasks.add(new BackgroundTask("tenure-config", "follow " + set.location, () -> follower.follow(set))));
+    }
+
+    private void follow(ImportedSet set) throws InterruptedException {
+        try (ConfigReader reader = Blocking.await(() -> client.config(set.location.set).followAsync())) {
+            Semaphore changes = new Semaphore(0);
+            reader.onChange(config -> changes.release());
+            while (!isClosed) {
+                changes.acquire();
+                changes.drainPermits();
+                updater.offer(set, reader.latest());
+            }
+        }
+    }
+
+    /** A listener that fails before this one would keep it from running. */
+    @Override
+    public int getOrder() {
+        return HIGHEST_PRECEDENCE;
+    }
+
+    @Override
+    public boolean supportsAsyncExecution() {
+        return false;
+    }
+
+    @Override
+    public void onApplicationEvent(ContextClosedEvent event) {
+        // The events of child contexts arrive here too.
+        if (event.getApplicationContext().equals(context)) {
+            isClosed = true;
+            tasks.forEach(BackgroundTask::close);
+            client.close();
+        }
+    }
+}

@@ -1,0 +1,148 @@
+package io.tenure.spring.config;
+
+import static java.util.Objects.requireNonNull;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import jakarta.validation.constraints.Min;
+import java.io.IOException;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import org.apache.commons.logging.LogFactory;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
+import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.cloud.autoconfigure.ConfigurationPropertiesRebinderAutoConfiguration;
+import org.springframework.cloud.autoconfigure.RefreshAutoConfiguration;
+import org.springframework.cloud.context.config.annotation.RefreshScope;
+import org.springframework.cloud.context.refresh.ContextRefresher;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.event.GenericApplicationListener;
+import org.springframework.util.Assert;
+import org.springframework.validation.annotation.Validated;
+import org.springframework.validation.beanvalidation.LocalValidatorFactoryBean;
+
+/** How a running application follows the sets that it imports. */
+class RefreshTest extends ImportFixture {
+    private final BlockingQueue<TenureConfigChangedEvent> events = new LinkedBlockingQueue<>();
+    private ConfigurableApplicationContext context;
+
+    @Validated
+    @ConfigurationProperties("shop")
+    public static class Settings {
+        @Min(1)
+        private volatile int workers = 4;
+        private final Map<String, Integer> prices = new HashMap<>();
+
+        public int getWorkers() {
+            return workers;
+        }
+
+        public void setWorkers(int workers) {
+            this.workers = workers;
+        }
+
+        public Map<String, Integer> getPrices() {
+            return prices;
+        }
+    }
+
+    @RefreshScope
+    static class Pool {
+        private final int size;
+
+        Pool(@Value("${pool.size}") int size) {
+            Assert.isTrue(size < 100, "the pool is too large");
+            this.size = size;
+        }
+
+        public int size() {
+            return size;
+        }
+    }
+
+    @EnableConfigurationProperties(Settings.class)
+    @Import({Pool.class, LocalValidatorFactoryBean.class})
+    @ImportAutoConfiguration({RefreshAutoConfiguration.class, ConfigurationPropertiesRebinderAutoConfiguration.class})
+    static class Shop {}
+
+    @BeforeEach
+    void startShop() throws IOException {
+        tenure.config("common").put("a", 1);
+        tenure.config("shop").put("pool.size", 1);
+        context = start(Shop.class, "tenure:common,tenure:shop");
+        context.addApplicationListener(GenericApplicationListener.forEventType(TenureConfigChangedEvent.class, events::add));
+    }
+
+    @AfterEach
+    void stopShop() {
+        context.close();
+    }
+
+    private TenureConfigChangedEvent nextEvent() throws InterruptedException {
+        return requireNonNull(events.poll(1, TimeUnit.MINUTES), "no event has arrived");
+    }
+
+    @Test
+    void beansFollowChangesAndRemovalsAlsoAfterAManualRefresh() throws InterruptedException {
+        Settings settings = context.getBean(Settings.class);
+        context.getBean(ContextRefresher.class).refresh();
+        tenure.config("shop").patch(Map.of("pool.size", 2, "shop.workers", 8, "shop.prices.tea", 3, "logging.level.orders", "debug"));
+        assertThat(nextEvent().getKeys()).containsExactly("logging.level.orders", "pool.size", "shop.prices.tea", "shop.workers");
+        assertThat(context.getBean(Pool.class).size()).isEqualTo(2);
+        assertThat(settings.getWorkers()).isEqualTo(8);
+        assertThat(LogFactory.getLog("orders").isDebugEnabled()).isTrue();
+
+        tenure.config("shop").publish(Map.of("pool.size", 2));
+        assertThat(nextEvent().getSet()).isEqualTo("shop");
+        assertThat(settings.getWorkers()).isEqualTo(4);
+        assertThat(settings.getPrices()).isEmpty();
+        assertThat(LogFactory.getLog("orders").isDebugEnabled()).isFalse();
+    }
+
+    @Test
+    void anOverrideExpires() throws InterruptedException {
+        server.run("config", "set", "shop", "pool.size", "9", "--for", "1h");
+        nextEvent();
+        assertThat(context.getBean(Pool.class).size()).isEqualTo(9);
+        server.run("config", "set", "shop", "pool.size", "9", "--for", "1s");
+        nextEvent();
+        assertThat(context.getBean(Pool.class).size()).isEqualTo(1);
+    }
+
+    @Test
+    void invalidVersionsKeepTheLastValues(CapturedOutput output) throws InterruptedException {
+        Map.of(Map.of("pool.size", 2, "shop.workers", "s3cret"), "shop.workers is not valid",
+                Map.of("pool.size", 2, "shop.workers", 0), "shop.workers (Min)",
+                Map.of("pool.size", 2, "logging.level.orders", "loud"), "the log levels",
+                Map.of("pool.size", 1.5), "${pool.size}",
+                Map.of("pool.size", 100, "shop.workers", 8), "Error creating bean").forEach((items, reason) -> {
+                    tenure.config("shop").publish(items);
+                    eventually(() -> assertThat(output).contains(reason));
+                    assertThat(context.getEnvironment().getProperty("pool.size")).isEqualTo("1");
+                    assertThat(context.getBean(Pool.class).size()).isEqualTo(1);
+                    assertThat(context.getBean(Settings.class).getWorkers()).isEqualTo(4);
+                });
+        assertThat(output).doesNotContain("s3cret");
+        assertThat(folder.resolve("copies/shop.json")).hasContent("{\"pool.size\":1}");
+        tenure.config("common").put("a", 2);
+        assertThat(nextEvent().getSet()).isEqualTo("common");
+    }
+
+    @Test
+    void aRefusedVersionAppliesOnceAnotherSetCompletesIt(CapturedOutput output) throws InterruptedException {
+        tenure.config("shop").put("pool.size", "${usual}");
+        eventually(() -> assertThat(output).contains("keeping the last values"));
+        tenure.config("common").put("usual", 7);
+        nextEvent();
+        assertThat(context.getBean(Pool.class).size()).isEqualTo(7);
+    }
+}
