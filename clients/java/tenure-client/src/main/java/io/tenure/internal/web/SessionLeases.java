@@ -90,7 +90,7 @@ final class SessionLeases {
         CompletableFuture<Void> all = Futures.all(renewals);
         Futures.onFailure(all, error -> core.loop.log.warn("cannot renew " + leases.size() + " web sessions: " + error.getMessage()));
         unanswered.add(all);
-        Futures.always(all, () -> unanswered.remove(all));
+        Futures.always(all, () -> unanswered.removeIf(CompletableFuture::isDone));
     }
 
     CompletableFuture<Void> extend(long lease, long idleMillis) {

@@ -1,25 +1,27 @@
 package io.tenure.spring.config;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.awaitility.Awaitility.await;
 
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.io.PrintStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import org.awaitility.core.ThrowingRunnable;
+import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.AutoClose;
-import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.AbstractEnvironment;
 
 /** Gives each test a server, and starts applications that import its sets. */
-@ExtendWith(OutputCaptureExtension.class)
 abstract class ImportFixture {
     @AutoClose
     final TenureServer server = TenureServer.start();
@@ -27,6 +29,24 @@ abstract class ImportFixture {
     final Tenure tenure = server.client();
     @TempDir
     Path folder;
+    private final PrintStream stdout = System.out;
+    private final ByteArrayOutputStream output = new ByteArrayOutputStream();
+
+    /** Boot 4's extension for this needs JUnit 6. */
+    @BeforeEach
+    void captureOutput() {
+        System.setOut(new PrintStream(output, true, UTF_8));
+    }
+
+    @AfterEach
+    void printOutput() {
+        System.setOut(stdout);
+        stdout.print(output());
+    }
+
+    String output() {
+        return output.toString(UTF_8);
+    }
 
     /** The lines go into application.properties, where later ones win. */
     ConfigurableApplicationContext start(Class<?> application, String imports, String... lines) throws IOException {

@@ -15,7 +15,6 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
-import org.springframework.boot.test.system.CapturedOutput;
 
 /** How an application starts with {@code spring.config.import=tenure:SET}. */
 class ImportTest extends ImportFixture {
@@ -62,7 +61,7 @@ class ImportTest extends ImportFixture {
     }
 
     @Test
-    void anApplicationWithAPasswordStartsWithItsCopyDuringAnOutage(CapturedOutput output) throws IOException {
+    void anApplicationWithAPasswordStartsWithItsCopyDuringAnOutage() throws IOException {
         String login = "tenure.user=shop\ntenure.password=secret";
         server.run("config", "set", "shop", "a", "1");
         server.run("role", "allow", "shop", "--config=shop");
@@ -77,7 +76,7 @@ class ImportTest extends ImportFixture {
         assertThatThrownBy(() -> start(Shop.class, "tenure:other", login, HASTY)).hasMessageContaining("no saved version");
         try (var context = start(Shop.class, "tenure:shop,optional:tenure:other", login, HASTY)) {
             assertThat(context.getEnvironment().getProperty("a")).isEqualTo("1");
-            assertThat(output).contains("starting with the copy of tenure:shop", "starting without tenure:other");
+            assertThat(output()).contains("starting with the copy of tenure:shop", "starting without tenure:other");
             server.resume();
             eventually(() -> assertThat(context.getEnvironment().getProperty("a")).isEqualTo("2"));
         }
@@ -102,14 +101,14 @@ class ImportTest extends ImportFixture {
     }
 
     @Test
-    void errorsSayWhatToDo(CapturedOutput output) {
+    void errorsSayWhatToDo() {
         tenure.put("/config/damaged", "{");
         tenure.config("profiles").put("spring.profiles.active", "prod");
         Map.of("tenure:", "name one set", "tenure:a;b", "name one set", "tenure://db:2379", "name one set", "tenure:none", "publish it",
                 "optional:tenure:damaged", "is damaged", "tenure:profiles", "cannot choose profiles")
                 .forEach((imports, reason) -> assertThatThrownBy(() -> start(Shop.class, imports)).hasMessageContaining(reason));
         assertThatThrownBy(() -> start(Shop.class, "tenure:shop", "tenure.endpoints=")).hasMessageContaining("set tenure.endpoints");
-        assertThat(output).contains("cannot import tenure:none", "optional:tenure:SET");
+        assertThat(output()).contains("cannot import tenure:none", "optional:tenure:SET");
     }
 
     @Test

@@ -18,7 +18,6 @@ import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
-import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.cloud.autoconfigure.ConfigurationPropertiesRebinderAutoConfiguration;
 import org.springframework.cloud.autoconfigure.RefreshAutoConfiguration;
 import org.springframework.cloud.context.config.annotation.RefreshScope;
@@ -119,28 +118,28 @@ class RefreshTest extends ImportFixture {
     }
 
     @Test
-    void invalidVersionsKeepTheLastValues(CapturedOutput output) throws InterruptedException {
+    void invalidVersionsKeepTheLastValues() throws InterruptedException {
         Map.of(Map.of("pool.size", 2, "shop.workers", "s3cret"), "shop.workers is not valid",
                 Map.of("pool.size", 2, "shop.workers", 0), "shop.workers (Min)",
                 Map.of("pool.size", 2, "logging.level.orders", "loud"), "the log levels",
                 Map.of("pool.size", 1.5), "${pool.size}",
                 Map.of("pool.size", 100, "shop.workers", 8), "Error creating bean").forEach((items, reason) -> {
                     tenure.config("shop").publish(items);
-                    eventually(() -> assertThat(output).contains(reason));
+                    eventually(() -> assertThat(output()).contains(reason));
                     assertThat(context.getEnvironment().getProperty("pool.size")).isEqualTo("1");
                     assertThat(context.getBean(Pool.class).size()).isEqualTo(1);
                     assertThat(context.getBean(Settings.class).getWorkers()).isEqualTo(4);
                 });
-        assertThat(output).doesNotContain("s3cret");
+        assertThat(output()).doesNotContain("s3cret");
         assertThat(folder.resolve("copies/shop.json")).hasContent("{\"pool.size\":1}");
         tenure.config("common").put("a", 2);
         assertThat(nextEvent().getSet()).isEqualTo("common");
     }
 
     @Test
-    void aRefusedVersionAppliesOnceAnotherSetCompletesIt(CapturedOutput output) throws InterruptedException {
+    void aRefusedVersionAppliesOnceAnotherSetCompletesIt() throws InterruptedException {
         tenure.config("shop").put("pool.size", "${usual}");
-        eventually(() -> assertThat(output).contains("keeping the last values"));
+        eventually(() -> assertThat(output()).contains("keeping the last values"));
         tenure.config("common").put("usual", 7);
         nextEvent();
         assertThat(context.getBean(Pool.class).size()).isEqualTo(7);
