@@ -37,6 +37,8 @@ type claim struct {
 	token int64
 	// mayYield is set if the caller queues again when the holder has chosen a later claim as its successor.
 	mayYield bool
+	// permits and upgradeOf are those of the lockRequest.
+	permits, upgradeOf int64
 }
 
 // mode says with whom a claim can hold a lock. Except for exclusive claims, it is the value of the key.
@@ -47,6 +49,11 @@ const (
 	shared    mode = "\x00shared"
 	permitted mode = "\x00permitted"
 )
+
+// ephemeral is the mode of a semaphore whose claims have the number of permits, so that it needs no key NAME.
+func ephemeral(permits int) mode { return permitted + mode(" "+strconv.Itoa(permits)) }
+
+func (m mode) hasPermits() bool { return strings.HasPrefix(string(m), string(permitted)) }
 
 var errPassedOver = errors.New("the holder has chosen a later claim as its successor")
 
@@ -87,7 +94,8 @@ func isInQueue(name string, kv *mvccpb.KeyValue) bool {
 	return err != nil
 }
 
-// enter creates the key unless it exists. It returns the latest key before it, if it could read that too.
+// enter creates the key unless it exists. It returns the latest key before it, if it could read that too. A result without
+// keys means that the claim holds the lock.
 func (c *claim) enter(ctx context.Context, r lockRequest, pending *pendingAttempts) (before *pb.RangeResponse, err error) {
 	value := cmp.Or(string(r.mode), r.value)
 	put := &pb.PutRequest{Key: c.key, Value: []byte(value), Lease: int64(c.owner)}
@@ -96,11 +104,15 @@ func (c *claim) enter(ctx context.Context, r lockRequest, pending *pendingAttemp
 		Success: []*pb.RequestOp{c.readAhead(0, 1), putOp(put)},
 		Failure: []*pb.RequestOp{readOp(&pb.RangeRequest{Key: c.key})},
 	}
+	if r.mode == shared {
+		// Otherwise, each of many readers would have to read the claims of all others.
+		request.Success = append(request.Success, c.areAllShared())
+	}
 	if r.onlyIfFree {
 		// Callers that try again and again would otherwise keep the queue from ever being empty.
 		queue := prefixRange(c.name + "/")
 		request.Compare[0].Key, request.Compare[0].RangeEnd = queue.key, queue.end
-		request.Failure = append(request.Failure, c.readAhead(0, int64(max(r.permits, 1))))
+		request.Failure = append(request.Failure, c.readAhead(0, r.blockingCount()))
 	}
 	response, err := call(ctx, c.lease.client, tracked(pending, c.attempt(request)))
 	if isLeaseNotFound(err) && c.owner == c.lease.id {
@@ -115,6 +127,9 @@ func (c *claim) enter(ctx context.Context, r lockRequest, pending *pendingAttemp
 	read := response.Responses[0].GetResponseRange()
 	if response.Succeeded {
 		c.token = response.Header.Revision
+		if r.mode == shared && response.Responses[2].GetResponseTxn().GetSucceeded() {
+			return &pb.RangeResponse{}, nil
+		}
 		return read, nil
 	}
 	if len(read.Kvs) == 0 {
@@ -174,7 +189,7 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 
 // blockers returns the claims of which one must change before this one can hold the lock.
 func (c *claim) blockers(ctx context.Context) (others []*mvccpb.KeyValue, revision int64, err error) {
-	if c.mode == exclusive {
+	if c.mode == exclusive && c.upgradeOf == 0 {
 		// One key is enough, unless it belongs to another lock.
 		response, err := c.ifClaimExists(ctx, c.readAhead(c.token-1, 1))
 		if err != nil {
@@ -194,18 +209,20 @@ func (c *claim) blockers(ctx context.Context) (others []*mvccpb.KeyValue, revisi
 	}
 	revision = response.Header.Revision
 	for _, kv := range response.Responses[0].GetResponseRange().Kvs {
-		if !isInQueue(c.name, kv) {
+		if !isInQueue(c.name, kv) || kv.CreateRevision == c.upgradeOf {
 			continue
 		} else if c.mode == exclusive || mode(kv.Value) != c.mode {
 			return []*mvccpb.KeyValue{kv}, revision, nil
 		}
 		others = append(others, kv)
 	}
+	permits := c.permits
 	if c.mode == permitted {
+		permits = max(numberIn(response.Responses[1].GetResponseRange()), 1)
+	}
+	if c.mode.hasPermits() && int64(len(others)) >= permits {
 		// The nearest claims would take all permits, until one of them leaves or the number changes.
-		if permits := max(numberIn(response.Responses[1].GetResponseRange()), 1); int64(len(others)) >= permits {
-			return others[:permits], revision, nil
-		}
+		return others[:permits], revision, nil
 	}
 	return nil, revision, nil
 }
@@ -231,12 +248,15 @@ func (c *claim) await(ctx context.Context, others []*mvccpb.KeyValue, revision i
 
 func (c *claim) awaitEvent(ctx context.Context, others []*mvccpb.KeyValue, revision int64) error {
 	client := c.lease.client
-	if c.mode == permitted {
+	if c.mode.hasPermits() {
 		matters := map[string]bool{c.name: true, string(c.key): true}
 		for _, kv := range others {
 			matters[string(kv.Key)] = true
 		}
-		keyRanges := []keyRange{prefixRange(c.name + "/"), {key: []byte(c.name)}}
+		keyRanges := []keyRange{prefixRange(c.name + "/")}
+		if c.mode == permitted {
+			keyRanges = append(keyRanges, keyRange{key: []byte(c.name)})
+		}
 		return client.changedIn(ctx, revision, keyRanges, func(key []byte) bool { return matters[string(key)] })
 	}
 	// A holder that chooses a successor also writes its own key. Each waiter before the successor sees that key in turn.
@@ -269,7 +289,7 @@ func (c *claim) guard(ctx context.Context, revision int64, lost func()) {
 		if err := c.lease.client.changed(ctx, revision, c.key); err != nil && !sleep(ctx, probeInterval) {
 			return
 		}
-		response, err := c.ifClaimExists(ctx, readOp(&pb.RangeRequest{Key: c.key, CountOnly: true}))
+		response, err := c.verify(ctx)
 		if err == nil {
 			revision = response.Header.Revision
 		} else if errors.Is(err, ErrLost) {
@@ -305,6 +325,11 @@ func (c *claim) leave(ctx context.Context) (wasGone bool, err error) {
 		return response, err
 	})
 	return err == nil && !response.Succeeded && suspects.Load() == 0, err
+}
+
+// verify fails with a LostError if the key is gone.
+func (c *claim) verify(ctx context.Context) (*pb.TxnResponse, error) {
+	return c.ifClaimExists(ctx, readOp(&pb.RangeRequest{Key: c.key, CountOnly: true}))
 }
 
 // ifClaimExists runs operations that are safe to repeat, or fails with a LostError if the key is gone. Without an operation, the
@@ -347,6 +372,13 @@ func (c *claim) readAhead(until, limit int64) *pb.RequestOp {
 		Key: queue.key, RangeEnd: queue.end, MaxCreateRevision: until, Limit: limit,
 		SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_DESCEND,
 	})
+}
+
+// areAllShared is a transaction that succeeds if the queue has only shared claims.
+func (c *claim) areAllShared() *pb.RequestOp {
+	queue := prefixRange(c.name + "/")
+	all := &pb.Compare{Key: queue.key, RangeEnd: queue.end, Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte(shared)}}
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Compare: []*pb.Compare{all}}}}
 }
 
 func putOp(request *pb.PutRequest) *pb.RequestOp {

@@ -26,6 +26,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"github.com/tenure/tenure/clients/go/internal/environment"
 )
 
 // Client adds Tenure's calls to a client of etcd, whose endpoints, TLS settings and login it uses.
@@ -41,7 +43,17 @@ type Client struct {
 	login   *login
 	dialer  *clientv3.Client
 	// closeEtcd is nil if the program has passed its own client.
-	closeEtcd func() error
+	closeEtcd    func() error
+	closeTimeout time.Duration
+	defersLogin  bool
+	// warnings has the messages of warnOnce.
+	warnings sync.Map
+
+	terms *taskSet[*term]
+	// touchBatches has a channel for each batch of touches. It is closed when the batch is done.
+	touchBatches   *taskSet[chan struct{}]
+	changeQueues   changeQueues
+	earlierPermits earlierPermits
 
 	// tasks goes to a goroutine that waits for work.
 	tasks        chan func()
@@ -78,12 +90,6 @@ func WithRequestTimeout(timeout time.Duration) Option {
 	return func(c *Client) { c.timeout = timeout }
 }
 
-// WithLogger logs failed renewals, risks, losses, failovers and replaced connections. By default, nothing is logged. Secrets, tokens and
-// values are never logged.
-func WithLogger(logger *slog.Logger) Option {
-	return func(c *Client) { c.log = logger }
-}
-
 // New uses an existing client of etcd. It does not wait for a connection. It does not use wrappers around the client's KV, Watcher or
 // Lease, and refuses a KV from etcd's package namespace. Put the prefix into names and keys instead.
 func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
@@ -94,38 +100,64 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 	if fmt.Sprintf("%T", etcd.KV) == "*namespace.kvPrefix" {
 		return nil, invalid("a client with a namespace is not supported; pass a plain one, and put the prefix into names and keys")
 	}
-	c := &Client{etcd: etcd, timeout: 5 * time.Second, leases: map[LeaseID]*Lease{}, log: slog.New(slog.DiscardHandler)}
+	c, err := newClient(options)
+	if err != nil {
+		return nil, err
+	} else if err := c.start(etcd); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// newClient returns a client that has only its settings.
+func newClient(options []Option) (*Client, error) {
+	c := &Client{timeout: 5 * time.Second, closeTimeout: 10 * time.Second, leases: map[LeaseID]*Lease{}, log: noLogger}
 	for _, option := range options {
 		option(c)
 	}
-	if c.timeout <= 0 {
+	switch {
+	case c.timeout <= 0:
 		return nil, invalid("the request timeout must be positive, not %v", c.timeout)
-	}
-	if c.log == nil {
+	case c.closeTimeout < 0:
+		return nil, invalid("the close timeout must not be negative, but is %v", c.closeTimeout)
+	case c.log == nil:
 		return nil, invalid("the logger must not be nil")
+	case c.log != noLogger:
+		c.log = recovering(c.log)
 	}
+	return c, nil
+}
+
+func (c *Client) start(etcd *clientv3.Client) error {
+	c.etcd = etcd
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	c.terms = newTaskSet[*term](c.ctx)
+	c.touchBatches = newTaskSet[chan struct{}](c.ctx)
 	c.login = &login{Auth: etcd.Auth, client: c, mutex: make(chan struct{}, 1)}
 	c.dialer = dialerWith(etcd, c.login)
 	c.renewer.client, c.leaseMonitor.client, c.revoker.client, c.changes.client = c, c, c, c
 	c.renewer.wake, c.tasks, c.calls = make(chan struct{}, 1), make(chan func()), make(chan struct{}, callsMax)
 	if _, err := c.connect(); err != nil {
 		c.shutDown()
-		return nil, err
+		return err
 	}
 	go c.renewer.run()
 	go c.work()
 	stop := context.AfterFunc(etcd.Ctx(), c.shutDown)
 	context.AfterFunc(c.ctx, func() { stop() })
-	return c, nil
+	return nil
 }
 
-// Connect creates a client of etcd, and calls [New]. With a password, it logs in, and waits for up to DialTimeout (default: 5 s).
+// Connect is like [New], but creates the client of etcd. With a password, it logs in, and waits for up to DialTimeout (default: 5 s). To
+// start during an outage, add [WithDeferredLogin].
+//
 // If the configuration has no endpoints, it uses those in TENURE_ENDPOINTS, which are separated by commas. etcd's client logs nothing
 // unless the configuration has a logger.
 func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	if len(config.Endpoints) == 0 {
-		config.Endpoints = strings.Fields(strings.ReplaceAll(os.Getenv("TENURE_ENDPOINTS"), ",", " "))
+		var guards []grpc.DialOption
+		config.Endpoints, guards = environment.Endpoints()
+		config.DialOptions = slices.Concat(config.DialOptions, guards)
 	}
 	if len(config.Endpoints) == 0 {
 		return nil, invalid("set at least one endpoint, such as 127.0.0.1:2379, in Endpoints or in TENURE_ENDPOINTS")
@@ -152,14 +184,21 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	// With windows of a fixed size, gRPC does not send a ping after each response to measure the bandwidth.
 	windows := []grpc.DialOption{grpc.WithStaticStreamWindowSize(4 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
 	config.DialOptions = slices.Concat(windows, []grpc.DialOption{grpc.WithUserAgent(userAgent())}, config.DialOptions)
+	c, err := newClient(options)
+	if err != nil {
+		return nil, err
+	}
 	etcd, err := newEtcd(config)
+	if c.defersLogin && isUnanswered(err) && (config.Context == nil || !hasEnded(config.Context)) {
+		c.log.Warn("the login got no answer; the next request will log in", "error", err)
+		etcd, err = newEtcdWithoutLogin(config)
+	}
 	if isUnanswered(err) {
 		return nil, fmt.Errorf("%w: logging in at %v: %v", ErrUnavailable, config.Endpoints, err)
 	} else if err != nil {
 		return nil, typed(err)
 	}
-	c, err := New(etcd, options...)
-	if err != nil {
+	if err := c.start(etcd); err != nil {
 		return nil, errors.Join(err, etcd.Close())
 	}
 	c.closeEtcd = sync.OnceValue(etcd.Close)
@@ -177,31 +216,6 @@ func (c *Client) Get(ctx context.Context, key string, options ...clientv3.OpOpti
 	return call(ctx, c, func(ctx context.Context, m *member) (*clientv3.GetResponse, error) {
 		return m.etcd.Get(ctx, key, options...)
 	})
-}
-
-// Close ends the contexts of all leases and locks, and stops their renewals. It does not revoke them: close sessions first, so that
-// others need not wait for the TTL. The client of etcd is closed only if [Connect] created it.
-func (c *Client) Close() error {
-	wasOpen := c.ctx.Err() == nil
-	c.shutDown()
-	if c.closeEtcd != nil && wasOpen {
-		return c.closeEtcd()
-	}
-	return nil
-}
-
-func (c *Client) shutDown() {
-	c.cancel(ErrClosed)
-	c.mu.Lock()
-	leases := c.leases
-	c.leases = map[LeaseID]*Lease{}
-	for _, m := range c.members {
-		m.close()
-	}
-	c.mu.Unlock()
-	for _, l := range leases {
-		l.lose(Released, ErrClosed)
-	}
 }
 
 // spawn runs a task in another goroutine. A new one would have to grow its stack for gRPC, which slows a lock down measurably.

@@ -5,7 +5,6 @@ package tenure
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -47,8 +46,8 @@ func (c *Config) Get(item string, target any) (found bool, err error) {
 		return false, nil
 	}
 	encoded, _ := items.Encode(value)
-	err = json.Unmarshal(encoded, target)
-	if text, isText := value.(string); err != nil && (!isText || json.Unmarshal([]byte(text), target) != nil) {
+	err = items.Unmarshal(encoded, target)
+	if text, isText := value.(string); err != nil && (!isText || items.Unmarshal([]byte(text), target) != nil) {
 		return true, fmt.Errorf("%w: the item %q does not fit into %T: %w", ErrInvalid, item, target, err)
 	}
 	return true, nil

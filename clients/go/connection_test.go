@@ -297,3 +297,20 @@ func TestAReconnectDoesNotRaceWithTheFirstConnection(t *testing.T) {
 		ok(t, client.Close())
 	}
 }
+
+func TestAStrictCacheWithoutALeaseIgnoresItsCopy(t *testing.T) {
+	identity := []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1", "--initial-cluster", "n0=http://127.0.0.1:1"}
+	c, old, ctx := start(t, 1, identity...)
+	next, replacement, _ := start(struct{ testing.TB }{t}, 1, identity...)
+	ok(t, old.AllowCaches(ctx, "c/"))
+	must(old.Etcd().Put(ctx, "c/k", "old"))(t)
+	must(replacement.Etcd().Put(ctx, "c/k", "new"))(t)
+	proxy := c.proxy(0)
+	cache := must(c.connect(clientv3.Config{Endpoints: []string{proxy.address}}).NewStrictCache(ctx, "c/", tenure.StrictOptions{}))(t)
+	proxy.leadTo(next.endpoints[0])
+	ok(t, c.members[0].Kill())
+	c.until("the lease is lost", func() bool { return !isFromMemory(cache, "c/k") })
+	equal(t, c.cached(cache, "c/k"), "new")
+	equal(t, string(must(cache.List(ctx, "c/"))(t)[0].Value), "new")
+	equal(t, string(must(cache.GetOrFill(ctx, "c/k", time.Hour, nil))(t)), "new")
+}

@@ -11,3 +11,24 @@ func PendingEntryCount(s *Session) int {
 	defer s.mu.Unlock()
 	return len(s.orphans)
 }
+
+// Suspend takes a quarter of the TTL from the lease of a lock without firing its timer, as a suspension of the machine does.
+func Suspend(l *Lock) {
+	lease := l.session.Lease
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	lease.deadline -= lease.ttl / 4
+}
+
+// EntryGroupCount returns how many groups of callers have not entered the queue of a lock yet.
+func EntryGroupCount(s *Session, name string) int {
+	s.mu.Lock()
+	l := s.localQueues[name]
+	s.mu.Unlock()
+	if l == nil {
+		return 0
+	}
+	l.entryOrder.mu.Lock()
+	defer l.entryOrder.mu.Unlock()
+	return l.entryOrder.groups.Len()
+}

@@ -12,12 +12,16 @@ import (
 // campaignPause is the pause before the next campaign, after one has failed or its term has ended.
 const campaignPause = 200 * time.Millisecond
 
+type leaderFunc = func(context.Context, *Leadership) error
+
 // Lead campaigns with a session of its own, and calls work whenever it wins. The context of work ends when the leadership is lost, or
 // with [ErrAtRisk] while a third of the TTL is left. work must return then. Lead ignores that result, and campaigns again with a new
 // session. It never runs two calls at once, and waits through outages.
 //
 // If work resigns, or returns for another reason, Lead gives the leadership up and returns the result of work. Lead also returns when
 // ctx ends, and after errors that retries cannot fix.
+//
+// [Client.Close] ends the context of work too, and keeps the leadership while it waits for work to return. Lead then returns [ErrClosed].
 func (c *Client) Lead(
 	ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options ...SessionOption,
 ) error {
@@ -38,7 +42,7 @@ func (c *Client) Lead(
 			return err
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case c.ctx.Err() != nil:
+		case c.terms.ctx.Err() != nil:
 			return ErrClosed
 		case isLost && lost.Lease == spec.Parent:
 			return err
@@ -51,56 +55,60 @@ func (c *Client) Lead(
 }
 
 // serveTerm campaigns once. isDone says that work has returned without being stopped.
-func (c *Client) serveTerm(
-	ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options []SessionOption,
-) (isDone bool, _ error) {
-	session, err := c.NewSession(ctx, options...)
+func (c *Client) serveTerm(ctx context.Context, name, value string, work leaderFunc, options []SessionOption) (isDone bool, _ error) {
+	t := newTerm(name)
+	if !c.terms.add(t) {
+		return false, ErrClosed
+	}
+	campaign, cancel := within(ctx, c.terms.ctx)
+	defer cancel()
+	session, err := c.NewSession(campaign, options...)
+	defer c.finishTerm(t, session)
 	if err != nil {
 		return false, err
 	}
-	// If this fails, it continues in the background.
-	defer awaitCleanup(func() { _ = session.Close() })
-	leadership, err := session.Campaign(ctx, name, value)
+	leadership, err := session.Campaign(campaign, name, value)
 	if err != nil {
 		return false, err
+	}
+	// In this order, Close either sees the lock or prevents the work.
+	t.lock.Store(leadership.Lock)
+	if c.terms.ctx.Err() != nil {
+		return false, ErrClosed
 	} else if session.State() != Held {
 		return false, ErrAtRisk
 	}
-	term, stop := context.WithCancelCause(ctx)
+	return c.runWork(ctx, leadership, work)
+}
+
+// finishTerm gets no session if its grant has failed.
+func (c *Client) finishTerm(t *term, session *Session) {
+	close(t.finished)
+	awaitCleanup(func() {
+		if session != nil {
+			// If this fails, it continues in the background.
+			_ = session.Close()
+		}
+		close(t.released)
+		c.terms.remove(t)
+	})
+}
+
+func (c *Client) runWork(ctx context.Context, leadership *Leadership, work leaderFunc) (isDone bool, _ error) {
+	session, name := leadership.session, leadership.Name()
+	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	leadership.endTerm = stop
 	defer context.AfterFunc(leadership.ctx, func() { stop(context.Cause(leadership.ctx)) })()
+	defer context.AfterFunc(c.terms.ctx, func() { stop(&LostError{Lease: session.id, Loss: Released, Detail: ErrClosed}) })()
 	defer session.OnRisk(func() { stop(ErrAtRisk) })()
 	c.log.Info("leading", "election", name)
-	result := work(termContext{term, leadership.Lock, stop}, leadership)
+	result := work(termContext{ctx, leadership.Lock, stop}, leadership)
 	// A guarded write can fail before the context has ended.
-	err = cmp.Or(context.Cause(term), leadership.Err())
+	err := cmp.Or(context.Cause(ctx), leadership.Err())
 	lost, _ := errors.AsType[*LostError](err)
 	if hasResigned := lost != nil && *lost == (LostError{Lease: session.id, Lock: name, Loss: Released}); err != nil && !hasResigned {
 		return false, err
 	}
 	return true, result
-}
-
-// termContext compares the deadline with the clock whenever it is asked, as the context of a lock does.
-type termContext struct {
-	context.Context
-	lock *Lock
-	stop context.CancelCauseFunc
-}
-
-func (c termContext) Done() <-chan struct{} {
-	c.check()
-	return c.Context.Done()
-}
-
-func (c termContext) Err() error {
-	c.check()
-	return c.Context.Err()
-}
-
-func (c termContext) check() {
-	if err := c.lock.Err(); err != nil {
-		c.stop(err)
-	}
 }

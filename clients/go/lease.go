@@ -116,10 +116,16 @@ func (l *Lease) State() State {
 		return Lost
 	case l.follows:
 		return l.parent.State()
-	case left <= l.margin:
+	case left <= l.riskMargin():
 		return AtRisk
 	}
 	return Held
+}
+
+func (l *Lease) riskMargin() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.margin
 }
 
 // Risk returns a channel that is closed when renewals fail for so long that the lease is [AtRisk]. If the lease recovers, Risk returns
@@ -127,6 +133,9 @@ func (l *Lease) State() State {
 func (l *Lease) Risk() <-chan struct{} {
 	if l.follows {
 		return l.parent.Risk()
+	} else if l.State() == AtRisk {
+		// After a pause, the timer may not have fired yet.
+		l.tick()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

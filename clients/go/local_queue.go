@@ -1,5 +1,5 @@
-// Orders the callers of one session that want the same lock. They enter the lock's queue in the cluster one at a time, in the order of
-// their calls.
+// Orders the callers of one session that want the same lock. They enter the lock's queue in the cluster in the order of their calls,
+// except that readers enter together (entry_order.go).
 //
 // Each caller needs its own claim: a key NAME/LEASE in that queue. The first caller uses the lease of the session, and each further one
 // gets a child lease. If the cluster grants no child leases, the callers wait for the session's key instead.
@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -28,13 +27,23 @@ type lockRequest struct {
 	mode        mode
 	permits     int
 	onlyIfFree  bool
+	// upgradeOf is the token of the caller's own shared claim, which does not block the request. It is 0 except in [Lock.Upgrade].
+	upgradeOf int64
+}
+
+// blockingCount is how many claims it takes at most to block the request, unless it is shared.
+func (r lockRequest) blockingCount() int64 {
+	if r.upgradeOf != 0 {
+		return 2
+	}
+	return int64(max(r.permits, 1))
 }
 
 // isBlockedBy says whether the request would have to wait behind these keys.
 func (r lockRequest) isBlockedBy(ahead []*mvccpb.KeyValue) bool {
 	count := 0
 	for _, kv := range ahead {
-		if isInQueue(r.name, kv) {
+		if isInQueue(r.name, kv) && kv.CreateRevision != r.upgradeOf {
 			if count++; r.mode == exclusive || mode(kv.Value) != r.mode || count == r.permits {
 				return true
 			}
@@ -45,9 +54,8 @@ func (r lockRequest) isBlockedBy(ahead []*mvccpb.KeyValue) bool {
 
 // localQueue has the callers of one session for one name. The session's mutex guards its counts.
 type localQueue struct {
-	name string
-	// entryMutex lets the callers enter the queue one at a time, in the order of their calls.
-	entryMutex chan struct{}
+	name       string
+	entryOrder entryOrder
 	// users counts the callers until their claims are deleted. contenders counts those of them that hold or want the lock.
 	users, contenders int
 	// key has a value while a caller uses the key of the session.
@@ -55,7 +63,7 @@ type localQueue struct {
 }
 
 func (s *Session) lock(ctx context.Context, r lockRequest) (*Lock, error) {
-	if r.mode == permitted {
+	if r.mode.hasPermits() {
 		if err := checkPermits(r.permits); err != nil {
 			return nil, err
 		}
@@ -74,14 +82,16 @@ func (s *Session) lock(ctx context.Context, r lockRequest) (*Lock, error) {
 
 // queue takes one place in the queue, and waits. After an error, it gives the place up.
 func (s *Session) queue(ctx context.Context, r lockRequest) (*Lock, error) {
-	l, hasContenders := s.join(r.name)
-	isTaken := hasContenders && r.mode == exclusive
+	l, otherCount := s.join(r.name)
+	isTaken := otherCount > 0 && r.mode == exclusive && r.upgradeOf == 0
+	// Callers beyond the number of permits will wait, so their order matters.
+	mayShare := r.mode == shared || otherCount < r.permits
 	var c *claim
 	var before *pb.RangeResponse
 	var err error
 	if isTaken && r.onlyIfFree {
 		err = &LockedError{Name: r.name}
-	} else if c, before, err = s.enter(ctx, l, r); err == nil {
+	} else if c, before, err = s.enter(ctx, l, r, mayShare); err == nil {
 		var revision int64
 		if revision, err = c.wait(ctx, before, r.onlyIfFree); err == nil {
 			return newLock(s, l, c, revision), nil
@@ -100,16 +110,14 @@ func (s *Session) queue(ctx context.Context, r lockRequest) (*Lock, error) {
 }
 
 // enter may return a claim with an error. It must be deleted then too.
-func (s *Session) enter(ctx context.Context, l *localQueue, r lockRequest) (c *claim, before *pb.RangeResponse, err error) {
+func (s *Session) enter(ctx context.Context, l *localQueue, r lockRequest, mayShare bool) (c *claim, before *pb.RangeResponse, err error) {
 	ctx, cancel := within(ctx, s.ctx)
 	defer cancel()
-	unlockEntry := sync.OnceFunc(func() { <-l.entryMutex })
-	select {
-	case l.entryMutex <- struct{}{}:
-		defer unlockEntry()
-	case <-ctx.Done():
-		return nil, nil, context.Cause(ctx)
+	admitNext, err := l.entryOrder.await(ctx, r.mode, mayShare)
+	if err != nil {
+		return nil, nil, err
 	}
+	defer admitNext()
 	// A lock call waits as long as its caller allows, whatever the request timeout is.
 	persist := func(step func() error) error {
 		for {
@@ -119,7 +127,12 @@ func (s *Session) enter(ctx context.Context, l *localQueue, r lockRequest) (c *c
 		}
 	}
 	if r.mode == permitted {
-		if err := persist(func() error { return s.client.agreeOnPermits(ctx, r.name, r.permits) }); err != nil {
+		asked := r.permits
+		err := persist(func() (err error) {
+			r.permits, err = s.client.agreeOnPermits(ctx, r.name, asked)
+			return err
+		})
+		if err != nil {
 			return nil, nil, err
 		}
 	}
@@ -130,7 +143,7 @@ func (s *Session) enter(ctx context.Context, l *localQueue, r lockRequest) (c *c
 			owner = LeaseID(child.request.Id)
 		} else if isDenied(err) {
 			// A session from before `auth enable` belongs to no user, so it gets no children. Its callers take turns.
-			unlockEntry()
+			admitNext()
 			err = l.awaitKey(ctx, r.onlyIfFree)
 		}
 		if err != nil {
@@ -139,6 +152,8 @@ func (s *Session) enter(ctx context.Context, l *localQueue, r lockRequest) (c *c
 	}
 	c = newClaim(s.Lease, owner, r.name)
 	c.child, c.mode, c.mayYield = child, r.mode, r.mode == exclusive
+	c.permits = int64(r.permits)
+	c.upgradeOf = r.upgradeOf
 	pending := new(pendingAttempts)
 	err = persist(func() (err error) {
 		before, err = c.enter(ctx, r, pending)
@@ -179,13 +194,13 @@ func (s *Session) grantChild(ctx context.Context, persist func(func() error) err
 	return child, err
 }
 
-// join adds a contender, and says whether there were others.
-func (s *Session) join(name string) (l *localQueue, hasContenders bool) {
+// join adds a contender, and returns the number of the others.
+func (s *Session) join(name string) (l *localQueue, otherCount int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l = s.localQueueFor(name)
 	l.contenders++
-	return l, l.contenders > 1
+	return l, l.contenders - 1
 }
 
 // localQueueFor adds a user. The caller has the mutex.
@@ -195,7 +210,7 @@ func (s *Session) localQueueFor(name string) *localQueue {
 		if s.localQueues == nil {
 			s.localQueues = map[string]*localQueue{}
 		}
-		l = &localQueue{name: name, entryMutex: make(chan struct{}, 1), key: make(chan struct{}, 1)}
+		l = &localQueue{name: name, key: make(chan struct{}, 1)}
 		s.localQueues[name] = l
 	}
 	l.users++

@@ -92,14 +92,43 @@ func (l *Lock) BreakReason(ctx context.Context) (string, error) {
 func (l *Lock) Reenter() (*Lock, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.isUnlocked {
-		return nil, l.claim.lost(Released)
-	}
-	if err := l.Err(); err != nil {
+	if err := l.checkHandle(); err != nil {
 		return nil, err
 	}
 	l.entries++
 	return &Lock{acquisition: l.acquisition}, nil
+}
+
+// Upgrade returns an exclusive lock for the holder of a shared one. It never waits, because two readers would wait for each other: if
+// anyone else holds the lock or waits for it, it fails with a [LockedError]. The shared lock stays held in both cases, so unlock it too.
+func (l *Lock) Upgrade(ctx context.Context) (*Lock, error) {
+	if l.claim.mode != shared {
+		return nil, invalid("only a shared lock can be upgraded")
+	}
+	l.mu.Lock()
+	err := l.checkHandle()
+	l.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	writer, err := l.session.lock(ctx, lockRequest{name: l.Name(), onlyIfFree: true, upgradeOf: l.Token()})
+	if err != nil {
+		return nil, err
+	}
+	// If the shared lock was broken, another writer may have changed what the caller has read.
+	if _, err := l.claim.verify(ctx); err != nil {
+		_ = writer.Unlock(ctx)
+		return nil, err
+	}
+	return writer, nil
+}
+
+// checkHandle needs the mutex.
+func (l *Lock) checkHandle() error {
+	if l.isUnlocked {
+		return l.claim.lost(Released)
+	}
+	return l.Err()
 }
 
 // Unlock ends the context of the lock, and then releases it. If the cluster does not answer, the release continues in the background.

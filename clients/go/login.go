@@ -4,16 +4,42 @@ package tenure
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 )
 
 // tokenAgeMax is how long new streams use a token. By default, a token expires when it was not used for five minutes.
 const tokenAgeMax = 30 * time.Second
+
+// WithDeferredLogin lets [Connect] succeed if its login gets no answer. The client then logs in with the first request that reaches the
+// cluster. So a program with a password can start from the file of [Client.FollowConfig]. Connect still fails if the password is refused.
+func WithDeferredLogin() Option {
+	return func(c *Client) { c.defersLogin = true }
+}
+
+// newEtcdWithoutLogin answers the login of clientv3.New locally. The cluster refuses that token like an expired one, and the client then
+// logs in. Without any token, requests could run as the user of the client's certificate.
+func newEtcdWithoutLogin(config clientv3.Config) (*clientv3.Client, error) {
+	var isAnswered atomic.Bool
+	answerFirstLogin := func(
+		ctx context.Context, method string, request, response any, conn *grpc.ClientConn,
+		invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+	) error {
+		if answer, isLogin := response.(*pb.AuthenticateResponse); isLogin && !isAnswered.Swap(true) {
+			answer.Token = "deferred"
+			return nil
+		}
+		return invoke(ctx, method, request, response, conn, options...)
+	}
+	config.DialOptions = slices.Concat([]grpc.DialOption{grpc.WithChainUnaryInterceptor(answerFirstLogin)}, config.DialOptions)
+	return clientv3.New(config)
+}
 
 // opensStream is a key in the context of a new stream.
 type opensStream struct{}

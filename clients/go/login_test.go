@@ -1,9 +1,10 @@
-// Tests that a failed login is not mistaken for a missing permission. Both are an ErrPermission, but some calls ignore the latter.
+// Tests of deferred and failed logins. A failed login must not be mistaken for a missing permission, which some calls ignore.
 
 package tenure_test
 
 import (
 	"context"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	tenure "github.com/tenure/tenure/clients/go"
 )
@@ -87,4 +89,42 @@ func TestAnAbandonedClaimIsDeletedAfterFailedLogins(t *testing.T) {
 	fails(t, err, context.Canceled)
 	c.untilKeys(admin, "a/", 0)
 	ok(t, session.Err())
+}
+
+func TestAProgramWithAPasswordStartsFromItsSavedConfiguration(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	must(admin.Etcd().Put(ctx, "/config/shop", `{"workers": "new"}`))(t)
+	config := c.limitedUser(admin, "/config")
+	connect := func(endpoint, password string, timeout time.Duration) (*tenure.Client, error) {
+		config.Endpoints, config.Password, config.DialTimeout, config.Context = []string{endpoint}, password, timeout, ctx
+		return tenure.Connect(config, tenure.WithDeferredLogin(), tenure.WithRequestTimeout(testTimeout))
+	}
+	fails(t, errOf(connect(c.endpoints[0], "wrong", testTimeout)), tenure.ErrPermission)
+
+	c.hang(0)
+	const brief = 50 * time.Millisecond
+	var reader *tenure.ConfigReader
+	for _, endpoint := range []string{freeAddress(), c.endpoints[0]} {
+		file := t.TempDir() + "/shop.json"
+		ok(t, os.WriteFile(file, []byte(`{"workers": "saved"}`), 0o600))
+		client := must(connect(endpoint, "secret", brief))(t)
+		limited, cancel := context.WithTimeout(ctx, brief)
+		defer cancel()
+		reader = must(client.FollowConfig(limited, "shop", file))(t)
+		equal[any](t, reader.Latest().Items()["workers"], "saved")
+	}
+	unused, wrong := must(connect(c.endpoints[0], "secret", brief))(t), must(connect(c.endpoints[0], "wrong", brief))(t)
+	c.resume(0)
+	c.until("the reader is current", func() bool { return reader.Latest().Items()["workers"] == "new" })
+	must(unused.Etcd().Put(ctx, "/config/other", "{}"))(t)
+	fails(t, errOf(wrong.ReadConfig(ctx, "shop")), tenure.ErrPermission)
+}
+
+func TestADeferredLoginWorksWithoutAuthentication(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	c.hang(0)
+	config := clientv3.Config{Endpoints: c.endpoints, Username: "shop", Password: "secret", DialTimeout: time.Millisecond, Context: ctx}
+	client := must(tenure.Connect(config, tenure.WithDeferredLogin(), tenure.WithRequestTimeout(testTimeout)))(t)
+	c.resume(0)
+	must(client.PutWithTTL(ctx, "k", "", time.Minute))(t)
 }

@@ -113,6 +113,20 @@ func (c *cluster) command(args ...string) *exec.Cmd {
 	return exec.CommandContext(c.ctx, os.Getenv("TENURE_BIN"), append(flags, args...)...)
 }
 
+// limitedUser enables authentication, and returns the login of a user who may use only one prefix.
+func (c *cluster) limitedUser(admin *tenure.Client, prefix string) clientv3.Config {
+	etcd := admin.Etcd()
+	for _, name := range []string{"root", "shop"} {
+		must(etcd.UserAdd(c.ctx, name, "secret"))(c)
+		must(etcd.RoleAdd(c.ctx, name))(c)
+		must(etcd.UserGrantRole(c.ctx, name, name))(c)
+	}
+	permission := clientv3.PermissionType(clientv3.PermReadWrite)
+	must(etcd.RoleGrantPermission(c.ctx, "shop", prefix, clientv3.GetPrefixRangeEnd(prefix), permission))(c)
+	must(etcd.AuthEnable(c.ctx))(c)
+	return clientv3.Config{Username: "shop", Password: "secret"}
+}
+
 // fillStore needs a small quota.
 func (c *cluster) fillStore(client *tenure.Client) {
 	c.until("the store is full", func() bool { return errOf(client.Etcd().Put(c.ctx, "big", strings.Repeat("x", 100_000))) != nil })
@@ -137,11 +151,13 @@ func (c *cluster) until(what string, holds func() bool) {
 	}
 }
 
+func (c *cluster) keyCount(client *tenure.Client, prefix string) int64 {
+	return must(client.Get(c.ctx, prefix, clientv3.WithPrefix()))(c).Count
+}
+
 func (c *cluster) untilKeys(client *tenure.Client, prefix string, count int64) {
 	c.Helper()
-	c.until(fmt.Sprintf("%s has %d keys", prefix, count), func() bool {
-		return must(client.Get(c.ctx, prefix, clientv3.WithPrefix()))(c).Count == count
-	})
+	c.until(fmt.Sprintf("%s has %d keys", prefix, count), func() bool { return c.keyCount(client, prefix) == count })
 }
 
 // lost waits until the context ends, and checks its cause.

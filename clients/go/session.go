@@ -67,7 +67,7 @@ func (s *Session) Close() error { return s.Revoke(context.Background(), "") }
 // It waits through outages as long as the session lives.
 //
 // Goroutines that share a session exclude each other too, and each has its own place in the queue. So a holder
-// must use [Lock.Reenter] instead of locking again.
+// must use [Lock.Reenter] or [Lock.Upgrade] instead of locking again.
 func (s *Session) Lock(ctx context.Context, name string) (*Lock, error) {
 	return s.lock(ctx, lockRequest{name: name})
 }

@@ -1,4 +1,4 @@
-// Web sessions, their tokens, and the format of their keys.
+// Web sessions, their tokens, and the format of their values.
 
 package tenure
 
@@ -10,7 +10,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -20,11 +19,10 @@ import (
 )
 
 const (
-	webSessionsPrefix = "/sessions/"
-	webIdleDefault    = 30 * time.Minute
-	webTimeMin        = time.Second
-	webBytesMax       = 64 << 10
-	webUserBytesMax   = 256
+	webIdleDefault  = 30 * time.Minute
+	webTimeMin      = time.Second
+	webBytesMax     = 64 << 10
+	webUserBytesMax = 256
 )
 
 // WebToken is the secret of a web session, which the browser has. The cluster has only its hash. Printing or logging it shows only the ID.
@@ -80,15 +78,14 @@ func ParseWebSessionID(text string) (WebSessionID, error) {
 // String returns 32 hex digits, as "tenure session" shows them.
 func (id WebSessionID) String() string { return hex.EncodeToString(id[:]) }
 
-func (id WebSessionID) key() string { return webSessionsPrefix + id.String() }
-
 // WebContent is what a web session stores. As JSON, it has at most 64 KiB.
 type WebContent struct {
 	// User has at most 256 bytes. It is empty for visitors who have not signed in.
 	User string
 	// Idle ends the session if it is not touched for this long. The default is 30 minutes, and the minimum is 1 s.
 	Idle time.Duration
-	// Data takes all that json.Marshal accepts. It comes back as json.Unmarshal returns it, with json.Number for numbers.
+	// Data takes all that json.Marshal accepts. It comes back as json.Unmarshal returns it, with json.Number for numbers. The store
+	// logs a warning if JSON does not keep a part of it, such as an unexported field.
 	Data map[string]any
 }
 
@@ -121,7 +118,7 @@ func (c *WebContent) Decode(name string, target any) (found bool, err error) {
 	}
 	text, err := items.Encode(value)
 	if err == nil {
-		err = json.Unmarshal(text, target)
+		err = items.Unmarshal(text, target)
 	}
 	if err != nil {
 		return true, fmt.Errorf("%w: the entry %q does not fit into %T: %w", ErrInvalid, name, target, err)
@@ -134,6 +131,7 @@ type WebSession struct {
 	ID WebSessionID
 	WebContent
 
+	keys     webKeys
 	lease    LeaseID
 	revision int64
 	// notes belong to the store for Rust's tower-sessions, and are kept as they are.
@@ -176,17 +174,24 @@ func (s *WebSession) normalize() error {
 	return nil
 }
 
+// clone needs a session that was read or normalized.
+func (s *WebSession) clone() *WebSession {
+	clone := *s
+	clone.Data = items.Clone(s.Data)
+	return &clone
+}
+
 // entries returns the keys of a session with their values. The session must have been read or normalized.
 func (s *WebSession) entries() map[string]string {
 	text, _ := items.Encode(webDocument{s.User, s.Idle.Milliseconds(), s.Data, s.notes})
-	entries := map[string]string{s.ID.key(): string(text)}
+	entries := map[string]string{s.keys.session(s.ID): string(text)}
 	if s.User != "" {
-		entries[webIndex(s.User)+s.ID.String()] = ""
+		entries[s.keys.index(s.User)+s.ID.String()] = ""
 	}
 	return entries
 }
 
-func parseWebSession(id WebSessionID, kv *mvccpb.KeyValue) (*WebSession, error) {
+func parseWebSession(keys webKeys, id WebSessionID, kv *mvccpb.KeyValue) (*WebSession, error) {
 	document, err := items.Decode(kv.Value)
 	user, hasUser := document["user"].(string)
 	data, hasData := document["data"].(items.Items)
@@ -196,10 +201,5 @@ func parseWebSession(id WebSessionID, kv *mvccpb.KeyValue) (*WebSession, error) 
 		return nil, fmt.Errorf("%w: the key %s needs a lease, and a JSON object with user, idle_ms and data", ErrDamaged, kv.Key)
 	}
 	content := WebContent{user, millis(uint64(min(idleMs, math.MaxInt64/int64(time.Millisecond)))), data}
-	return &WebSession{id, content, LeaseID(kv.Lease), kv.ModRevision, document["tower"]}, nil
-}
-
-// webIndex is the prefix of a user's sessions. Without the escapes, "a" would also have the sessions of "a/b".
-func webIndex(user string) string {
-	return "/sessions-by-user/" + strings.ReplaceAll(strings.ReplaceAll(user, "%", "%25"), "/", "%2F") + "/"
+	return &WebSession{id, content, keys, LeaseID(kv.Lease), kv.ModRevision, document["tower"]}, nil
 }

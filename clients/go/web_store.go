@@ -5,12 +5,12 @@ package tenure
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/tenure/tenure/clients/go/internal/items"
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
@@ -24,20 +24,37 @@ var ErrNoWebSession = errors.New("tenure: the web session has ended, or never ex
 // The package tenurehttp has middleware for it.
 type WebSessions struct {
 	client  *Client
+	keys    webKeys
 	touches *touches
 }
 
-// NewWebSessions returns a store. Use one for the whole program, because it batches renewals. The user must be allowed to read and write
-// the prefixes /sessions/ and /sessions-by-user/.
-func (c *Client) NewWebSessions() *WebSessions { return &WebSessions{c, newTouches(c)} }
+// NewWebSessionsIn returns the store of one application. Its tokens are valid only in this namespace. The name has 1 to 64 characters of
+// A-Za-z0-9._- and starts with a letter or digit.
+//
+// Use one store for the whole program, because it batches renewals. The user must be allowed to read and write the prefix
+// /web-sessions/NAMESPACE/.
+func (c *Client) NewWebSessionsIn(namespace string) (*WebSessions, error) {
+	keys, err := webKeysIn(namespace)
+	if err != nil {
+		return nil, err
+	}
+	return &WebSessions{client: c, keys: keys, touches: newTouches(c)}, nil
+}
+
+// NewWebSessions returns a store without a namespace, and logs a warning: all such applications on a cluster accept each other's tokens.
+// Prefer [Client.NewWebSessionsIn]. The user must be allowed to read and write the prefixes /sessions/ and /sessions-by-user/.
+func (c *Client) NewWebSessions() *WebSessions {
+	c.warnOnce("web sessions have no namespace, so this application shares its logins with others; set one with NewWebSessionsIn")
+	return &WebSessions{client: c, touches: newTouches(c)}
+}
 
 // Create creates a session. Unless the lifetime is 0, the session ends after that time even if it is in use.
 func (w *WebSessions) Create(ctx context.Context, content WebContent, lifetime time.Duration) (WebToken, *WebSession, error) {
 	token := newWebToken()
-	s := &WebSession{ID: token.ID(), WebContent: content}
+	s := &WebSession{ID: token.ID(), WebContent: content, keys: w.keys}
 	if lifetime != 0 && lifetime < webTimeMin {
 		return WebToken{}, nil, invalid("the lifetime of a session must be 0 or at least %v, not %v", webTimeMin, lifetime)
-	} else if err := s.normalize(); err != nil {
+	} else if err := w.normalize(s); err != nil {
 		return WebToken{}, nil, err
 	}
 	granted, err := w.grant(ctx, s.Idle, lifetime, s.entries())
@@ -50,27 +67,32 @@ func (w *WebSessions) Create(ctx context.Context, content WebContent, lifetime t
 
 // Get returns a session, or [ErrNoWebSession]. It does not restart the idle timeout.
 func (w *WebSessions) Get(ctx context.Context, id WebSessionID) (*WebSession, error) {
-	found, err := w.client.Get(ctx, id.key())
+	found, err := w.client.Get(ctx, w.keys.session(id))
 	if err != nil {
 		return nil, err
 	} else if len(found.Kvs) == 0 {
 		return nil, ErrNoWebSession
 	}
-	return parseWebSession(id, found.Kvs[0])
+	return parseWebSession(w.keys, id, found.Kvs[0])
 }
 
 // Touch restarts the idle timeout, because the session is in use. It does not show whether the session still exists.
 //
 // Renewals are collected for a tenth of the idle timeout. If less than a fifth may be left, Touch renews the session before it returns.
+// [Client.Close] sends the collected renewals.
 func (w *WebSessions) Touch(ctx context.Context, session *WebSession) error {
 	if session == nil || session.lease == 0 {
 		return invalid("pass a session that the store has returned")
+	} else if session.keys != w.keys {
+		return invalid("the session belongs to another namespace")
 	}
 	return w.touches.touch(ctx, session.lease, session.Idle)
 }
 
 // Change passes the current content to change, and stores the result. If another request has changed the session meanwhile, change is
 // called again, so no change is lost. If it returns an error, nothing is stored.
+//
+// The changes of one client to one session run in turn, so each costs one write. If change blocks, the others continue without it.
 func (w *WebSessions) Change(ctx context.Context, id WebSessionID, change func(*WebContent) error) (*WebSession, error) {
 	return w.replace(ctx, id, id, change)
 }
@@ -86,50 +108,16 @@ func (w *WebSessions) Rotate(ctx context.Context, id WebSessionID) (WebToken, *W
 	return token, s, nil
 }
 
-func (w *WebSessions) replace(ctx context.Context, id, newID WebSessionID, change func(*WebContent) error) (*WebSession, error) {
-	for {
-		s, err := w.Get(ctx, id)
-		if err != nil {
-			return nil, err
-		}
-		before, oldIdle, oldLease := s.entries(), s.Idle, s.lease
-		if err := change(&s.WebContent); err != nil {
-			return nil, err
-		} else if err := s.normalize(); err != nil {
-			return nil, err
-		}
-		s.ID = newID
-		after := s.entries()
-		if maps.Equal(before, after) {
-			return s, nil
-		} else if s.lease, err = w.leaseFor(ctx, oldLease, oldIdle, s.Idle); err != nil {
-			return nil, err
-		}
-		var writes []clientv3.Op
-		for key := range before {
-			if _, stays := after[key]; !stays {
-				writes = append(writes, clientv3.OpDelete(key))
-			}
-		}
-		for key, value := range after {
-			if old, had := before[key]; !had || old != value || s.lease != oldLease {
-				writes = append(writes, clientv3.OpPut(key, value, clientv3.WithLease(s.lease)))
-			}
-		}
-		written, err := w.client.swap(ctx, id.key(), s.revision, writes...)
-		if err != nil {
-			return nil, err
-		}
-		// A lease without keys may as well expire if its revoke fails.
-		if s.lease != oldLease && written.Succeeded {
-			_ = w.client.Revoke(ctx, "", oldLease)
-		} else if s.lease != oldLease {
-			_ = w.client.Revoke(ctx, "", s.lease)
-		}
-		if written.Succeeded {
-			return s, nil
-		}
+// normalize also warns about data that a read will not return.
+func (w *WebSessions) normalize(s *WebSession) error {
+	given := s.Data
+	if err := s.normalize(); err != nil {
+		return err
 	}
+	if loss := items.Loss(given); loss != "" {
+		w.client.warnOnce("a web session is stored as JSON, which does not keep " + loss)
+	}
+	return nil
 }
 
 // leaseFor returns a lease whose TTL is the new idle timeout. The server never shortens the remaining time, so that needs a new lease.
@@ -170,7 +158,7 @@ func (w *WebSessions) grant(ctx context.Context, idle, lifetime time.Duration, k
 
 // OfUser returns the sessions of a user, in the order of their IDs.
 func (w *WebSessions) OfUser(ctx context.Context, user string) ([]*WebSession, error) {
-	index, err := w.client.Get(ctx, webIndex(user), clientv3.WithPrefix())
+	index, err := w.client.Get(ctx, w.keys.index(user), clientv3.WithPrefix())
 	if err != nil {
 		return nil, err
 	}
@@ -179,8 +167,8 @@ func (w *WebSessions) OfUser(ctx context.Context, user string) ([]*WebSession, e
 		var ids []WebSessionID
 		var reads []clientv3.Op
 		for _, entry := range entries {
-			if id, err := ParseWebSessionID(string(entry.Key[len(webIndex(user)):])); err == nil {
-				ids, reads = append(ids, id), append(reads, clientv3.OpGet(id.key()))
+			if id, err := ParseWebSessionID(string(entry.Key[len(w.keys.index(user)):])); err == nil {
+				ids, reads = append(ids, id), append(reads, clientv3.OpGet(w.keys.session(id)))
 			}
 		}
 		found, _, err := w.client.readTogether(ctx, reads)
@@ -190,7 +178,7 @@ func (w *WebSessions) OfUser(ctx context.Context, user string) ([]*WebSession, e
 		for i, keys := range found {
 			// It may have ended since the index was read.
 			for _, kv := range keys {
-				s, err := parseWebSession(ids[i], kv)
+				s, err := parseWebSession(w.keys, ids[i], kv)
 				if err != nil {
 					return nil, err
 				}
@@ -203,7 +191,7 @@ func (w *WebSessions) OfUser(ctx context.Context, user string) ([]*WebSession, e
 
 // End ends a session. It is no error if it has already ended. Afterwards, no strict cache has it.
 func (w *WebSessions) End(ctx context.Context, id WebSessionID) error {
-	_, err := w.end(ctx, id.key())
+	_, err := w.end(ctx, w.keys.session(id))
 	return err
 }
 
@@ -212,7 +200,7 @@ func (w *WebSessions) EndAll(ctx context.Context, user string) (int, error) {
 	if user == "" {
 		return 0, invalid("the user must not be empty")
 	}
-	return w.end(ctx, webIndex(user), clientv3.WithPrefix())
+	return w.end(ctx, w.keys.index(user), clientv3.WithPrefix())
 }
 
 // end revokes the leases of the keys that it finds first, until these keys are gone. Concurrent changes may move them to other leases.
@@ -241,7 +229,7 @@ func (w *WebSessions) end(ctx context.Context, key string, options ...clientv3.O
 // response to a write waits for the caches.
 func (w *WebSessions) awaitCaches(ctx context.Context) error {
 	_, err := call(ctx, w.client, func(ctx context.Context, m *member) (*clientv3.DeleteResponse, error) {
-		return m.etcd.Delete(ctx, webSessionsPrefix)
+		return m.etcd.Delete(ctx, w.keys.sessions())
 	})
 	if isDenied(err) {
 		// This user cannot end any session.

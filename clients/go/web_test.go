@@ -10,9 +10,11 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	tenure "github.com/tenure/tenure/clients/go"
@@ -180,4 +182,51 @@ func TestCachesServicesSetsAndWebSessionsNeedOnlyTheirOwnKeys(t *testing.T) {
 	session := must(store.Change(ctx, id, func(content *tenure.WebContent) error { content.Idle = time.Minute; return nil }))(t)
 	ok(t, client.NewWebSessions().Touch(ctx, session))
 	equal(t, must(store.EndAll(ctx, "ann"))(t), 1)
+}
+
+func TestATokenIsValidOnlyInItsNamespace(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	for _, bad := range []string{"", ".a", "-a", "a/b", "a b", "a\n", "é", strings.Repeat("a", 65)} {
+		fails(t, errOf(client.NewWebSessionsIn(bad)), tenure.ErrInvalid)
+	}
+	stores := []*tenure.WebSessions{client.NewWebSessions()}
+	for _, name := range []string{"shop", "shop.-_" + strings.Repeat("A", 57)} {
+		stores = append(stores, must(client.NewWebSessionsIn(name))(t))
+	}
+	for _, own := range stores {
+		id := c.webSession(own, tenure.WebContent{User: "admin"}, 0).ID()
+		for _, other := range stores {
+			if other == own {
+				continue
+			}
+			fails(t, errOf(other.Get(ctx, id)), tenure.ErrNoWebSession)
+			fails(t, errOf(other.Change(ctx, id, increment)), tenure.ErrNoWebSession)
+			fails(t, other.Touch(ctx, must(own.Get(ctx, id))(t)), tenure.ErrInvalid)
+			ok(t, other.End(ctx, id))
+			equal(t, len(must(other.OfUser(ctx, "admin"))(t)), 0)
+			equal(t, must(other.EndAll(ctx, "admin"))(t), 0)
+		}
+		equal(t, must(own.EndAll(ctx, "admin"))(t), 1)
+	}
+}
+
+func TestANamespaceNeedsOnlyItsPrefix(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	config := c.limitedUser(admin, "/web-sessions/shop/")
+	var deleted atomic.Value
+	config.DialOptions = onCall(func(request any) {
+		if deletion, isDeletion := request.(*pb.DeleteRangeRequest); isDeletion {
+			deleted.Store(string(deletion.Key))
+		}
+	})
+	client := c.connect(config)
+	store := must(client.NewWebSessionsIn("shop"))(t)
+	_, session, err := store.Rotate(ctx, c.webSession(store, tenure.WebContent{User: "a/b"}, time.Hour).ID())
+	ok(t, err)
+	equal(t, c.keyCount(client, "/web-sessions/shop/sessions/"+session.ID.String()), 1)
+	equal(t, c.keyCount(client, "/web-sessions/shop/sessions-by-user/a%2Fb/"+session.ID.String()), 1)
+	ok(t, must(client.NewWebSessionsIn("shop"))(t).Touch(ctx, must(store.OfUser(ctx, "a/b"))(t)[0]))
+	ok(t, store.End(ctx, session.ID))
+	equal[any](t, deleted.Load(), "/web-sessions/shop/sessions/")
+	equal(t, c.keyCount(client, "/web-sessions/shop/"), 0)
 }

@@ -34,31 +34,42 @@ func newTouches(c *Client) *touches {
 }
 
 func (t *touches) touch(ctx context.Context, lease LeaseID, idle time.Duration) error {
-	t.mu.Lock()
-	if t.known[int64(lease)]-now() < idle/5 {
-		t.mu.Unlock()
-		return t.renew(ctx, []int64{int64(lease)}, idle, false)
+	if t.collect(lease, idle) {
+		return nil
 	}
-	defer t.mu.Unlock()
-	if t.batches[idle] == nil {
-		t.batches[idle] = map[int64]bool{}
-		go t.renewLater(idle)
-	}
-	t.batches[idle][int64(lease)] = true
-	return nil
+	return t.renew(ctx, []int64{int64(lease)}, idle, false)
 }
 
-func (t *touches) renewLater(idle time.Duration) {
-	ctx := t.client.ctx
-	if !sleep(ctx, idle/10) {
-		return
+// collect adds a lease to a batch. It returns false if the renewal cannot wait, because the session may expire or the client is closing.
+func (t *touches) collect(lease LeaseID, idle time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.known[int64(lease)]-now() < idle/5 {
+		return false
 	}
+	if t.batches[idle] == nil {
+		done := make(chan struct{})
+		if !t.client.touchBatches.add(done) {
+			return false
+		}
+		t.batches[idle] = map[int64]bool{}
+		go t.renewLater(idle, done)
+	}
+	t.batches[idle][int64(lease)] = true
+	return true
+}
+
+func (t *touches) renewLater(idle time.Duration, done chan struct{}) {
+	defer t.client.touchBatches.remove(done)
+	defer close(done)
+	// Closing the client ends this pause early.
+	sleep(t.client.touchBatches.ctx, idle/10)
 	t.mu.Lock()
 	ids := slices.Sorted(maps.Keys(t.batches[idle]))
 	delete(t.batches, idle)
 	t.mu.Unlock()
 	// After this time, the visitors count as idle. That limits the batches that wait during an outage.
-	ctx, cancel := context.WithTimeout(ctx, idle)
+	ctx, cancel := context.WithTimeout(t.client.ctx, idle)
 	defer cancel()
 	err := t.renew(ctx, ids, idle, false)
 	for errors.Is(err, ErrUnavailable) && sleep(ctx, min(idle/50, time.Second)) {

@@ -58,7 +58,7 @@ func Sessions(store *tenure.WebSessions, options Options) (func(http.Handler) ht
 		}
 	}
 	if store == nil {
-		return nil, fmt.Errorf("%w: pass the result of NewWebSessions", tenure.ErrInvalid)
+		return nil, fmt.Errorf("%w: pass the result of NewWebSessionsIn", tenure.ErrInvalid)
 	} else if err := options.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", tenure.ErrInvalid, err)
 	}

@@ -1,6 +1,10 @@
 // Package tenuretest starts real Tenure servers for tests.
 //
 // It runs the program that TENURE_BIN names, or else "tenure" from the PATH. It needs a Unix shell.
+//
+// It keeps tests away from a real cluster. If TENURE_ENDPOINTS or ETCDCTL_ENDPOINTS is set, it names the test server until the test ends,
+// also for child processes. With several servers, it names the oldest one. Clients that have read TENURE_ENDPOINTS earlier refuse their
+// calls during that time.
 package tenuretest
 
 import (
@@ -20,6 +24,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	tenure "github.com/tenure/tenure/clients/go"
+	"github.com/tenure/tenure/clients/go/internal/environment"
 )
 
 // startTimeout is generous, because machines that run tests are often busy.
@@ -33,8 +38,8 @@ type Server struct {
 	// Endpoint is the URL for clients.
 	Endpoint string
 
-	program string
-	stop    func()
+	program       string
+	kill, restore func()
 }
 
 // Start starts a server that stops at the end of the test. The flags go to "tenure serve".
@@ -44,11 +49,14 @@ func Start(t testing.TB, flags ...string) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(s.restore)
 	t.Cleanup(s.Stop)
+	// The test may stop the server to cause an outage. The real cluster must stay hidden then.
+	s.restore = func() {}
 	return s
 }
 
-// Launch is like [Start], for TestMain and examples. It returns when the server is ready.
+// Launch is like [Start], for TestMain and examples. It returns when the server is ready. [Server.Stop] restores the environment.
 func Launch(flags ...string) (*Server, error) {
 	program, err := exec.LookPath(cmp.Or(os.Getenv("TENURE_BIN"), "tenure"))
 	if err != nil {
@@ -62,27 +70,27 @@ func Launch(flags ...string) (*Server, error) {
 		"-c", supervisor, "sh", dir, program, "serve", "--data-dir", dir, "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=",
 		"--unsafe-no-fsync", "--wal-segment-bytes=8388608", "--wal-spare-segments=0", "--ballast-bytes=0", "--bcrypt-cost=4",
 	}, flags, []string{"--log-format=json", "--log-level=info", "--log-outputs=stderr"})...)
-	command.Env = environment()
+	command.Env = cleanEnvironment()
 	input, inputErr := command.StdinPipe()
 	log, logErr := command.StderrPipe()
 	if err := cmp.Or(inputErr, logErr, command.Start()); err != nil {
 		os.RemoveAll(dir)
 		return nil, fmt.Errorf("tenuretest: %w", err)
 	}
-	s := &Server{program: program, stop: sync.OnceFunc(func() {
+	kill := sync.OnceFunc(func() {
 		input.Close()
 		// The exit code of the shell says nothing about the server.
 		_ = command.Wait()
-	})}
-	timeout := time.AfterFunc(startTimeout, s.stop)
-	defer timeout.Stop()
-	if s.Endpoint, err = awaitEndpoint(log); err != nil {
-		s.Stop()
+	})
+	defer time.AfterFunc(startTimeout, kill).Stop()
+	endpoint, err := awaitEndpoint(log)
+	if err != nil {
+		kill()
 		return nil, fmt.Errorf("tenuretest: %s %w", program, err)
 	}
 	// A full pipe would block the server.
 	go io.Copy(io.Discard, log)
-	return s, nil
+	return &Server{Endpoint: endpoint, program: program, kill: kill, restore: environment.Redirect(endpoint)}, nil
 }
 
 func awaitEndpoint(log io.Reader) (string, error) {
@@ -97,8 +105,8 @@ func awaitEndpoint(log io.Reader) (string, error) {
 	return "", fmt.Errorf("has exited, or was not ready within %v. Its log:\n%s", startTimeout, &seen)
 }
 
-// environment leaves out the settings for real clusters.
-func environment() []string {
+// cleanEnvironment leaves out the settings for real clusters.
+func cleanEnvironment() []string {
 	return slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		return strings.HasPrefix(variable, "TENURE_") || strings.HasPrefix(variable, "ETCD_") || strings.HasPrefix(variable, "ETCDCTL_")
 	})
@@ -120,7 +128,7 @@ func (s *Server) Run(t testing.TB, args ...string) string {
 	t.Helper()
 	var stderr strings.Builder
 	command := exec.Command(s.program, args...)
-	command.Env, command.Stderr = append(environment(), "TENURE_ENDPOINTS="+s.Endpoint), &stderr
+	command.Env, command.Stderr = append(cleanEnvironment(), "TENURE_ENDPOINTS="+s.Endpoint), &stderr
 	output, err := command.Output()
 	if err != nil {
 		t.Fatalf("tenure %s: %v\n%s", strings.Join(args, " "), err, &stderr)
@@ -129,4 +137,7 @@ func (s *Server) Run(t testing.TB, args ...string) string {
 }
 
 // Stop kills the server, and deletes its data. A test can call it to cause an outage. Further calls do nothing.
-func (s *Server) Stop() { s.stop() }
+func (s *Server) Stop() {
+	s.kill()
+	s.restore()
+}

@@ -4,6 +4,7 @@ package tenuretest_test
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -11,9 +12,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	tenure "github.com/tenure/tenure/clients/go"
 	"github.com/tenure/tenure/clients/go/tenuretest"
 )
 
@@ -83,5 +90,57 @@ func TestAServerEndsWithAKilledTest(t *testing.T) {
 		} else if time.Now().After(deadline) {
 			t.Fatal("the server or its data is still there")
 		}
+	}
+}
+
+func TestClientsFromTheEnvironmentDoNotReachTheRealCluster(t *testing.T) {
+	// This listener stands for the real cluster, and counts its calls.
+	var callCount atomic.Int32
+	cluster := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		callCount.Add(1)
+		return stream.SendMsg(&pb.RangeResponse{})
+	}))
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	is(t, err, nil)
+	go cluster.Serve(listener)
+	defer cluster.Stop()
+	t.Setenv("TENURE_ENDPOINTS", listener.Addr().String())
+	connect := func(t *testing.T) *tenure.Client {
+		client, err := tenure.Connect(clientv3.Config{Context: t.Context()}, tenure.WithRequestTimeout(time.Minute))
+		is(t, err, nil)
+		return client
+	}
+	early := connect(t)
+
+	t.Run("with a server", func(t *testing.T) {
+		server, ctx := tenuretest.Start(t), t.Context()
+		tenuretest.Start(t)
+		_, err := early.PutWithTTL(ctx, "k", "", time.Minute)
+		is(t, err, tenure.ErrInvalid)
+		for _, err := range early.WatchLeases(ctx, nil) {
+			is(t, err, tenure.ErrInvalid)
+		}
+		if _, err := early.Etcd().Put(ctx, "k", ""); err == nil {
+			t.Fatal("etcd's client has written")
+		}
+		is(t, exec.Command(os.Getenv("TENURE_BIN"), "put", "k", "v").Run(), nil)
+		if found, err := connect(t).Get(ctx, "k"); err != nil || found.Count != 1 {
+			t.Fatalf("got %v, %v", found, err)
+		}
+		if server.Stop(); os.Getenv("TENURE_ENDPOINTS") != server.Endpoint {
+			t.Fatal("an outage has changed the endpoints")
+		}
+	})
+	if got := os.Getenv("TENURE_ENDPOINTS"); got != listener.Addr().String() || callCount.Load() != 0 {
+		t.Fatalf("the endpoints are %s, and the real cluster got %d calls", got, callCount.Load())
+	}
+	_, err = early.Get(t.Context(), "k")
+	is(t, err, nil)
+}
+
+func is(t *testing.T, err, want error) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Fatalf("got %v, want: %v", err, want)
 	}
 }

@@ -5,6 +5,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,18 +30,29 @@ import (
 
 type command struct {
 	Op, Name, Key, Value, Holder, Resource, Prefix string
-	Service, Set, User, Token                      string
+	Service, Set, User, Token, File                string
 
-	Count          int
-	Permits        *int
-	Shared, Strict bool
-	Healthy        bool
-	ID             identifier
-	Parent         tenure.LeaseID
-	GraceMs        int64  `json:"grace_ms"`
-	TTLMs          int64  `json:"ttl_ms"`
-	TimeoutMs      *int64 `json:"timeout_ms"`
-	MaxAgeMs       int64  `json:"max_age_ms"`
+	Namespace          *string
+	Count, Times       int
+	Permits            *int
+	Shared, Strict     bool
+	Healthy, Ephemeral bool
+	ID                 identifier
+	Parent             tenure.LeaseID
+	GraceMs            int64  `json:"grace_ms"`
+	TTLMs              int64  `json:"ttl_ms"`
+	TimeoutMs          *int64 `json:"timeout_ms"`
+	MaxAgeMs           int64  `json:"max_age_ms"`
+	IdleMs             int64  `json:"idle_ms"`
+	LingerMs           int64  `json:"linger_ms"`
+}
+
+// permitCount is 0 if the command has none. The library refuses that.
+func (c command) permitCount() int {
+	if c.Permits == nil {
+		return 0
+	}
+	return *c.Permits
 }
 
 // identifier is a number for a lease, and a string for an instance.
@@ -60,16 +72,18 @@ type fields = map[string]any
 
 type driver struct {
 	config  clientv3.Config
+	options []tenure.Option
 	client  *tenure.Client
 	session *tenure.Session
 	cache   *tenure.Cache
 	leading map[string]*tenure.Leadership
 	leases  map[tenure.LeaseID]*tenure.Lease
 
-	web           *tenure.WebSessions
-	registrations map[string]*tenure.Registration
-	lists         map[string]*tenure.InstanceList
-	readers       map[string]*tenure.ConfigReader
+	web            *tenure.WebSessions
+	webByNamespace map[string]*tenure.WebSessions
+	registrations  map[string]*tenure.Registration
+	lists          map[string]*tenure.InstanceList
+	readers        map[string]*tenure.ConfigReader
 
 	mu    sync.Mutex
 	locks map[string][]*tenure.Lock
@@ -81,9 +95,11 @@ var (
 )
 
 func main() {
-	d := driver{config: configure(), locks: map[string][]*tenure.Lock{}, leading: map[string]*tenure.Leadership{}}
+	d := driver{locks: map[string][]*tenure.Lock{}, leading: map[string]*tenure.Leadership{}}
 	d.leases, d.registrations = map[tenure.LeaseID]*tenure.Lease{}, map[string]*tenure.Registration{}
 	d.lists, d.readers = map[string]*tenure.InstanceList{}, map[string]*tenure.ConfigReader{}
+	d.webByNamespace = map[string]*tenure.WebSessions{}
+	d.config, d.options = configure()
 	// The end of stdin ends the driver even while a command waits. The scenarios send far fewer commands at once.
 	commands := make(chan command, 1024)
 	go func() {
@@ -104,13 +120,19 @@ func main() {
 	}
 }
 
-func configure() clientv3.Config {
+func configure() (clientv3.Config, []tenure.Option) {
 	endpoints := flag.String("endpoints", "", "HOST:PORT, comma-separated")
 	var files tenure.TLSFiles
 	flag.StringVar(&files.CA, "cacert", "", "use TLS, and trust the CA in this file")
 	flag.StringVar(&files.Cert, "cert", "", "the client's certificate")
 	flag.StringVar(&files.Key, "key", "", "the key of that certificate")
 	user, password := flag.String("user", "", "log in as this user"), flag.String("password", "", "password of the user")
+	options := []tenure.Option{tenure.WithDeferredLogin()}
+	flag.Func("close-timeout-ms", "how long closing waits for leaders", func(text string) error {
+		ms, err := strconv.ParseInt(text, 10, 64)
+		options = append(options, tenure.WithCloseTimeout(millis(ms)))
+		return err
+	})
 	flag.Parse()
 	config := clientv3.Config{Endpoints: strings.Split(*endpoints, ","), Username: *user, Password: *password, Logger: zap.NewNop()}
 	if files.CA != "" {
@@ -120,15 +142,14 @@ func configure() clientv3.Config {
 		}
 		config.DialOptions = []grpc.DialOption{option}
 	}
-	return config
+	return config, options
 }
 
 func (d *driver) run(c command) (reply fields, err error) {
 	if d.client == nil {
-		if d.client, err = tenure.Connect(d.config); err != nil {
+		if d.client, err = tenure.Connect(d.config, d.options...); err != nil {
 			return nil, err
 		}
-		d.web = d.client.NewWebSessions()
 	}
 	switch c.Op {
 	case "session":
@@ -139,6 +160,11 @@ func (d *driver) run(c command) (reply fields, err error) {
 		return nil, d.session.Close()
 	case "lock":
 		return d.lock(d.session, c)
+	case "readers":
+		_, err := concurrently(c.Count, func() (fields, error) { return d.lock(d.session, command{Name: c.Name, Shared: true}) })
+		return nil, err
+	case "resize":
+		return nil, d.client.Resize(ctx, c.Name, c.permitCount())
 	case "enqueue":
 		go d.enqueue(d.session, c)
 		return nil, nil
@@ -169,11 +195,7 @@ func (d *driver) run(c command) (reply fields, err error) {
 	case "revoke":
 		return nil, d.leases[c.ID.lease].Revoke(ctx, "")
 	case "burst":
-		var reads sync.WaitGroup
-		for range c.Count {
-			reads.Go(func() { _, _ = d.client.Get(ctx, c.Key) })
-		}
-		reads.Wait()
+		_, _ = concurrently(c.Count, func() (*clientv3.GetResponse, error) { return d.client.Get(ctx, c.Key) })
 		return nil, nil
 	case "watch":
 		read, err := d.client.Get(ctx, c.Prefix)
@@ -194,6 +216,13 @@ func (d *driver) run(c command) (reply fields, err error) {
 			return fields{"value": nil}, err
 		}
 		return fields{"value": string(kv.Value)}, nil
+	case "web_create", "web_get", "web_increment", "web_rotate", "web_end", "web_end_user":
+		return d.runWeb(c)
+	case "lead":
+		go lead(d.client, c)
+		return nil, nil
+	case "shutdown":
+		return nil, d.client.Close()
 	case "work":
 		go work(d.client, c)
 		return nil, nil
@@ -227,6 +256,10 @@ func acquire(session *tenure.Session, c command) (*tenure.Lock, error) {
 		defer cancel()
 	}
 	switch {
+	case c.Ephemeral && isTry:
+		return session.TryAcquireEphemeral(ctx, c.Name, c.permitCount())
+	case c.Ephemeral:
+		return session.AcquireEphemeral(ctx, c.Name, c.permitCount())
 	case c.Permits != nil && isTry:
 		return session.TryAcquire(ctx, c.Name, *c.Permits)
 	case c.Permits != nil:
@@ -327,6 +360,21 @@ func reportSession(session *tenure.Session) {
 	emit("lost", fields{"cause": causes[end.GetCause()], "reason": end.GetReason()})
 }
 
+func lead(client *tenure.Client, c command) {
+	report := func(event string) { emit(event, fields{"name": c.Name, "at_ns": now()}) }
+	err := client.Lead(ctx, c.Name, c.Value, func(term context.Context, _ *tenure.Leadership) error {
+		report("leading")
+		<-term.Done()
+		report("stopping")
+		time.Sleep(millis(c.LingerMs))
+		report("stopped")
+		return nil
+	}, tenure.WithTTL(millis(c.TTLMs)))
+	if !errors.Is(err, tenure.ErrClosed) {
+		log.Print(err)
+	}
+}
+
 func work(client *tenure.Client, c command) {
 	var session *tenure.Session
 	for {
@@ -375,6 +423,17 @@ func increment(client *tenure.Client, lock *tenure.Lock, key string, from int64)
 	}
 	emit("increment", fields{"token": lock.Token(), "value": value + 1, "outcome": outcome})
 	return true
+}
+
+// concurrently returns all results, and one of the errors.
+func concurrently[T any](count int, run func() (T, error)) ([]T, error) {
+	results, errs := make([]T, count), make([]error, count)
+	var calls sync.WaitGroup
+	for i := range count {
+		calls.Go(func() { results[i], errs[i] = run() })
+	}
+	calls.Wait()
+	return results, cmp.Or(errs...)
 }
 
 func kind(err error) string {

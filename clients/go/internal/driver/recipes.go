@@ -1,12 +1,11 @@
 //go:build linux
 
-// The commands for keys, services, configuration and web sessions.
+// The commands for keys, services and configuration.
 
 package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -42,16 +41,7 @@ func (d *driver) runRecipe(c command) (fields, error) {
 	case "discover":
 		return d.discover(c.Service)
 	case "config":
-		return d.readConfig(c.Set)
-	case "web_create":
-		token, _, err := d.web.Create(ctx, tenure.WebContent{User: c.User, Data: fields{"count": 0}}, 0)
-		return fields{"token": token.Secret()}, err
-	case "web_get", "web_increment", "web_rotate", "web_end":
-		token, err := tenure.ParseWebToken(c.Token)
-		if err != nil {
-			return nil, err
-		}
-		return d.useWebSession(c.Op, token.ID())
+		return d.readConfig(c.Set, c.File)
 	}
 	return nil, fmt.Errorf("unknown command %q", c.Op)
 }
@@ -80,37 +70,12 @@ func (d *driver) discover(service string) (_ fields, err error) {
 	return fields{"ids": ids, "age_ms": age.Milliseconds()}, nil
 }
 
-func (d *driver) readConfig(set string) (_ fields, err error) {
+func (d *driver) readConfig(set, file string) (_ fields, err error) {
 	if d.readers[set] == nil {
-		if d.readers[set], err = d.client.FollowConfig(ctx, set, ""); err != nil {
+		if d.readers[set], err = d.client.FollowConfig(ctx, set, file); err != nil {
 			return nil, err
 		}
 	}
 	reader := d.readers[set]
 	return fields{"age_ms": reader.Age().Milliseconds(), "current": reader.Err() == nil, "items": reader.Latest().Items()}, nil
-}
-
-func (d *driver) useWebSession(op string, id tenure.WebSessionID) (fields, error) {
-	switch op {
-	case "web_get":
-		session, err := d.web.Get(ctx, id)
-		if errors.Is(err, tenure.ErrNoWebSession) {
-			return fields{"user": nil, "count": nil}, nil
-		} else if err != nil {
-			return nil, err
-		}
-		return fields{"user": session.User, "count": session.Data["count"]}, d.web.Touch(ctx, session)
-	case "web_increment":
-		var count int
-		_, err := d.web.Change(ctx, id, func(content *tenure.WebContent) error {
-			_, err := content.Decode("count", &count)
-			content.Data["count"] = count + 1
-			return err
-		})
-		return fields{"count": count + 1}, err
-	case "web_rotate":
-		token, _, err := d.web.Rotate(ctx, id)
-		return fields{"token": token.Secret()}, err
-	}
-	return nil, d.web.End(ctx, id)
 }

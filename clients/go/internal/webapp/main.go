@@ -18,7 +18,11 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	sessions, err := tenurehttp.Sessions(client.NewWebSessions(), tenurehttp.Options{})
+	store, err := client.NewWebSessionsIn("shop")
+	if err != nil {
+		log.Fatal(err)
+	}
+	sessions, err := tenurehttp.Sessions(store, tenurehttp.Options{})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -1,0 +1,133 @@
+// Closes a client in steps, so that no leadership passes on while its work still runs, and no touch of a web session is dropped.
+
+package tenure
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// flushTimeoutMax limits the last requests of a client. It is long enough for the cluster to replace a leader that hangs.
+const flushTimeoutMax = 3 * time.Second
+
+// WithCloseTimeout sets how long [Client.Close] waits for the functions that [Client.Lead] runs. The default is 10 s.
+func WithCloseTimeout(timeout time.Duration) Option {
+	return func(c *Client) { c.closeTimeout = timeout }
+}
+
+// Close ends the context of each function that [Client.Lead] runs, and waits until they return, for at most the close timeout. The client
+// keeps working meanwhile. Close then takes up to 3 s to release their leaderships, and to send the pending touches of web sessions.
+//
+// Close does not wait for a function that has lost its leadership, or whose own goroutine calls Close. If a function still runs, its
+// leadership is lost, but passes on only when its lease expires.
+//
+// Finally, Close ends the contexts of all other leases and locks, and stops their renewals. It does not revoke them: close sessions first,
+// so that others need not wait for the TTL. The client of etcd is closed only if [Connect] created it.
+func (c *Client) Close() error {
+	wasOpen := c.ctx.Err() == nil
+	if wasOpen {
+		c.flush(c.stopWork())
+	}
+	c.shutDown()
+	if c.closeEtcd != nil && wasOpen {
+		return c.closeEtcd()
+	}
+	return nil
+}
+
+// stopWork returns the terms whose work has finished.
+func (c *Client) stopWork() (finished []*term) {
+	terms, caller := c.terms.stop(), goroutineID()
+	// This comes first, because two functions that call Close would otherwise wait for each other.
+	for _, t := range terms {
+		if t.goroutine == caller {
+			t.abandon()
+		}
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, c.closeTimeout)
+	defer cancel()
+	for _, t := range terms {
+		if t.awaitWork(ctx) {
+			finished = append(finished, t)
+		} else {
+			t.abandon()
+			c.log.Warn("closing while a leader still works; its lease will expire", "election", t.name)
+		}
+	}
+	return finished
+}
+
+func (c *Client) flush(finished []*term) {
+	ctx, cancel := context.WithTimeout(c.ctx, min(c.timeout, flushTimeoutMax))
+	defer cancel()
+	pending := c.touchBatches.stop()
+	for _, t := range finished {
+		pending = append(pending, t.released)
+	}
+	for _, done := range pending {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+	if ctx.Err() == context.DeadlineExceeded {
+		c.log.Warn("closing before all leaderships were released and all web sessions were renewed")
+	}
+}
+
+func (c *Client) shutDown() {
+	c.cancel(ErrClosed)
+	c.mu.Lock()
+	leases := c.leases
+	c.leases = map[LeaseID]*Lease{}
+	for _, m := range c.members {
+		m.close()
+	}
+	c.mu.Unlock()
+	for _, l := range leases {
+		l.lose(Released, ErrClosed)
+	}
+}
+
+// taskSet has running tasks that Close waits for.
+type taskSet[T comparable] struct {
+	// ctx ends when the tasks must finish.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+
+	mu    sync.Mutex
+	tasks map[T]struct{}
+}
+
+func newTaskSet[T comparable](ctx context.Context) *taskSet[T] {
+	ctx, cancel := context.WithCancelCause(ctx)
+	return &taskSet[T]{ctx: ctx, cancel: cancel, tasks: map[T]struct{}{}}
+}
+
+// add returns false if the set is stopped. The task must not start then.
+func (s *taskSet[T]) add(task T) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.tasks[task] = struct{}{}
+	return true
+}
+
+func (s *taskSet[T]) remove(task T) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.tasks, task)
+}
+
+// stop tells the tasks to finish, and returns them.
+func (s *taskSet[T]) stop() []T {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cancel(ErrClosed)
+	return slices.Collect(maps.Keys(s.tasks))
+}

@@ -1,0 +1,106 @@
+// Finds data that encoding/json changes or drops without an error, so that the library can warn about it.
+
+package items
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"strconv"
+	"sync"
+	"unicode/utf8"
+)
+
+// exactDigitsMax is the length up to which a float64 holds every integer.
+const exactDigitsMax = 15
+
+// Loss describes a part of the value that [Encode] does not keep, or returns "". It names only types and fields, and no data.
+func Loss(value any) string { return lossIn(reflect.ValueOf(value), 0) }
+
+func lossIn(value reflect.Value, depth int) (loss string) {
+	// A level of JSON can consist of an interface, a pointer and a struct.
+	if !value.IsValid() || depth > 3*depthMax || encodesItself(value) {
+		return ""
+	}
+	switch value.Kind() {
+	case reflect.String:
+		if !utf8.ValidString(value.String()) {
+			return "a string that is not UTF-8; use []byte"
+		}
+	case reflect.Interface, reflect.Pointer:
+		return lossIn(value.Elem(), depth+1)
+	case reflect.Slice, reflect.Array:
+		isBytes := value.Type().Elem().Kind() == reflect.Uint8
+		for i := 0; !isBytes && loss == "" && i < value.Len(); i++ {
+			loss = lossIn(value.Index(i), depth+1)
+		}
+	case reflect.Map:
+		for entry := value.MapRange(); loss == "" && entry.Next(); {
+			loss = cmp.Or(lossIn(entry.Key(), depth+1), lossIn(entry.Value(), depth+1))
+		}
+	case reflect.Struct:
+		for field, inner := range value.Fields() {
+			switch {
+			case field.Tag.Get("json") == "-" || inner.IsZero():
+			case field.IsExported() || field.Anonymous && reflect.Indirect(inner).Kind() == reflect.Struct:
+				loss = cmp.Or(loss, lossIn(inner, depth+1))
+			default:
+				return fmt.Sprintf("the field %s of %v; export it, or tag it with `json:\"-\"`", field.Name, value.Type())
+			}
+		}
+	}
+	return loss
+}
+
+func encodesItself(value reflect.Value) bool {
+	if value.CanAddr() {
+		value = value.Addr()
+	}
+	return value.Type().Implements(reflect.TypeFor[json.Marshaler]()) || value.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]())
+}
+
+// roundingTypes has the types of the targets that Unmarshal has warned about.
+var roundingTypes sync.Map
+
+// Unmarshal is like json.Unmarshal, but warns once for each type of target that rounds an integer. It uses the default logger, because its
+// callers are plain values without a client.
+func Unmarshal(text []byte, target any) error {
+	err := json.Unmarshal(text, target)
+	if err == nil && hasRounded(text, target) {
+		if _, isRepeat := roundingTypes.LoadOrStore(reflect.TypeOf(target), true); !isRepeat {
+			slog.Warn("tenure: a large integer was rounded to a float64; use int64 or json.Number", "target", fmt.Sprintf("%T", target))
+		}
+	}
+	return err
+}
+
+func hasRounded(text []byte, target any) bool {
+	stored := longIntegers(text)
+	if len(stored) == 0 {
+		return false
+	}
+	// A target that cannot be encoded gets no warning.
+	encoded, _ := Encode(target)
+	decoded := longIntegers(encoded)
+	for integer := range stored {
+		float, _ := strconv.ParseFloat(integer, 64)
+		if !decoded[integer] && decoded[strconv.FormatFloat(float, 'f', -1, 64)] {
+			return true
+		}
+	}
+	return false
+}
+
+func longIntegers(text []byte) map[string]bool {
+	integers := map[string]bool{}
+	for number := range bytes.FieldsFuncSeq(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') }) {
+		if len(number) > exactDigitsMax && isInteger(json.Number(number)) {
+			integers[string(number)] = true
+		}
+	}
+	return integers
+}
