@@ -52,5 +52,6 @@ if __name__ == "__main__":
         ROOT_URLCONF=__name__,
         SECRET_KEY="only for tests",
         SESSION_ENGINE="tenure.django",
+        TENURE_SESSION_NAMESPACE="shop",
     )
     serve(get_wsgi_application(), threads=4)

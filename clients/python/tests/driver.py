@@ -2,7 +2,9 @@
 
 import argparse
 import asyncio
+import atexit
 import contextlib
+import functools
 import json
 import queue
 import sys
@@ -10,11 +12,12 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from concurrent.futures import Future
 from typing import Any, TypeVar
 
 import tenure
 from tenure import Cause, config, services
-from tenure.web_sessions import WebSessions
+from tenure.web_sessions import Content, WebSessions
 
 T = TypeVar("T")
 Reply = dict[str, object] | None
@@ -55,6 +58,21 @@ def background(function: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
+def concurrently(count: int, function: Callable[[], T]) -> list[T]:
+    """The threads of a pool would delay the exit while they wait."""
+
+    def run(result: Future[T]) -> None:
+        try:
+            result.set_result(function())
+        except Exception as error:
+            result.set_exception(error)
+
+    results = [Future[T]() for _ in range(count)]
+    for result in results:
+        background(functools.partial(run, result))
+    return [result.result() for result in results]
+
+
 def existing(found: T | None) -> T:
     if found is None:
         raise LookupError("the web session has ended")
@@ -68,8 +86,8 @@ class Recipes:
         self.client = client
         self.registrations: dict[str, services.Registration] = {}
         self.followers: dict[str, services.Follower] = {}
-        self.readers: dict[str, config.Reader] = {}
-        self.web = WebSessions(client)
+        self.configs: dict[str, config.Reader] = {}
+        self.web = functools.cache(lambda namespace: WebSessions(client, namespace=namespace))
 
     def get(self, key: str) -> Reply:
         found = self.client.get(key)
@@ -98,32 +116,55 @@ class Recipes:
         follower = self.followers[service]
         return {"age_ms": int(follower.age * 1000), "ids": [instance.id for instance in follower.healthy()]}
 
-    def config(self, set: str) -> Reply:
-        if set not in self.readers:
-            self.readers[set] = config.follow(self.client, set)
-        reader = self.readers[set]
+    def config(self, set: str, file: str | None = None) -> Reply:
+        if set not in self.configs:
+            self.configs[set] = config.follow(self.client, set, copy=file)
+        reader = self.configs[set]
         return {"age_ms": int(reader.age * 1000), "current": not reader.problem, "items": reader.latest().to_dict()}
 
-    def web_create(self, user: str) -> Reply:
-        return {"token": self.web.create(user, {"count": 0}, idle=30 * 60)[0]}
+    def web_create(self, user: str, namespace: str | None = None, idle_ms: int = 1_800_000) -> Reply:
+        return {"token": self.web(namespace).create(user, {"count": 0}, idle=idle_ms / 1000)[0]}
 
-    def web_get(self, token: str) -> Reply:
-        if not (session := self.web.get(token)):
+    def web_get(self, token: str, namespace: str | None = None) -> Reply:
+        if not (session := self.web(namespace).get(token)):
             return {"user": None, "count": None}
-        self.web.touch(session)
+        self.web(namespace).touch(session)
         return {"user": session.user, "count": session.data["count"]}
 
-    def web_increment(self, token: str) -> Reply:
-        session = existing(self.web.get(token))
-        changed = self.web.change(session, lambda content: content.data.update(count=content.data["count"] + 1))
-        return {"count": existing(changed).data["count"]}
+    def web_increment(self, token: str, namespace: str | None = None, times: int = 1) -> Reply:
+        def increment(content: Content) -> None:
+            content.data["count"] += 1
 
-    def web_rotate(self, token: str) -> Reply:
-        return {"token": existing(self.web.rotate(existing(self.web.get(token))))[0]}
+        web = self.web(namespace)
+        session = existing(web.get(token))
+        return {"count": max(concurrently(times, lambda: existing(web.change(session, increment)).data["count"]))}
 
-    def web_end(self, token: str) -> None:
-        if session := self.web.get(token):
-            self.web.end(session)
+    def web_rotate(self, token: str, namespace: str | None = None) -> Reply:
+        web = self.web(namespace)
+        return {"token": existing(web.rotate(existing(web.get(token))))[0]}
+
+    def web_end(self, token: str, namespace: str | None = None) -> None:
+        if session := self.web(namespace).get(token):
+            self.web(namespace).end(session)
+
+    def web_end_user(self, user: str, namespace: str | None = None) -> None:
+        self.web(namespace).end_all(user)
+
+    def resize(self, name: str, permits: int) -> None:
+        self.client.resize(name, permits)
+
+    def lead(self, name: str, ttl_ms: int, linger_ms: int) -> None:
+        def work(leadership: tenure.Leadership) -> None:
+            emit("leading", name=name, at_ns=now_ns())
+            leadership.wait_lost()
+            emit("stopping", name=name, at_ns=now_ns())
+            time.sleep(linger_ms / 1000)
+            emit("stopped", name=name, at_ns=now_ns())
+
+        background(lambda: self.client.lead(name, work, ttl=ttl_ms / 1000))
+
+    def shutdown(self) -> None:
+        self.client.close()
 
 
 class Driver(Recipes):
@@ -159,12 +200,15 @@ class Driver(Recipes):
     def close(self) -> None:
         self.current.close()
 
-    def lock(self, name: str, timeout_ms: int | None = None, shared: bool = False, permits: int | None = None) -> Reply:
+    def lock(self, name: str, timeout_ms: int | None = None, **options: Any) -> Reply:
         timeout = None if timeout_ms is None else timeout_ms / 1000
-        lock = self.current.lock(name, timeout=timeout, shared=shared, permits=permits)
+        lock = self.current.lock(name, timeout=timeout, **options)
         self.locks[name].append(lock)
         lock.on_lost(lambda _: emit("lock_lost", name=name, at_ns=now_ns()))
         return {"token": lock.token}
+
+    def readers(self, name: str, count: int) -> None:
+        concurrently(count, lambda: self.lock(name, shared=True))
 
     def enqueue(self, name: str, **options: Any) -> None:
         def wait() -> None:
@@ -301,9 +345,16 @@ def main() -> None:
     parser = argparse.ArgumentParser()
     for flag in "--endpoints", "--cacert", "--cert", "--key", "--user", "--password":
         parser.add_argument(flag)
+    parser.add_argument("--close-timeout-ms", type=int, default=10_000)
     flags = parser.parse_args()
     tls = tenure.Tls(flags.cacert, flags.cert, flags.key) if flags.cacert else None
-    driver = Driver(tenure.Client(flags.endpoints, tls=tls, user=flags.user, password=flags.password))
+    # Python aborts if a daemon thread prints while it exits. This hook runs after that of the client.
+    atexit.register(OUTPUT.acquire)
+    close_timeout = flags.close_timeout_ms / 1000
+    client = tenure.Client(
+        flags.endpoints, tls=tls, user=flags.user, password=flags.password, close_timeout=close_timeout
+    )
+    driver = Driver(client)
 
     def run() -> None:
         while True:
@@ -319,8 +370,6 @@ def main() -> None:
     background(run)
     for line in sys.stdin:
         lines.put(line)
-    # Python aborts if a daemon thread prints while it exits.
-    OUTPUT.acquire()
 
 
 if __name__ == "__main__":

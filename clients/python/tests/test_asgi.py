@@ -202,3 +202,12 @@ def test_the_first_cookie_with_a_session_counts(client):
     browser, (token, _) = Browser(client), WebSessions(client).create("alice", {"a": 1})
     browser.token = f"{'A' * 22}; session={token}"
     assert browser.data()["a"] == 1
+
+
+def test_applications_with_namespaces_do_not_share_logins(client, caplog):
+    shop = Browser(client, namespace="shop")
+    shop.data(lambda session: session.update(user="admin"))
+    for other in Browser(client, namespace="wiki"), Browser(client):
+        other.token = shop.token
+        assert other.data() == {}
+    assert shop.data() == {"user": "admin"} and caplog.text.count("no namespace") == 1

@@ -124,3 +124,18 @@ def test_a_cache_notices_data_that_is_replaced_before_its_first_watch(tmp_path, 
         cluster.cli("put", "c/k", "new")
         client._runner.post(is_replaced.set)
         until(lambda: cache.get("c/k").value == b"new")
+
+
+def test_a_strict_cache_without_a_lease_never_answers_from_its_copy(client, monkeypatch):
+    async def refuse(_):
+        raise tenure.StoreFull
+
+    monkeypatch.setattr("tenure._caches.strict.StrictLease._grant", refuse)
+    monkeypatch.setattr(Mirror, "_run", lambda _: asyncio.Event().wait())
+    client.put("c/k", "old")
+    with client.cache("c/", strict=True) as cache:
+        client.put("c/k", "new")
+        client.put("c/marked", b"\0filling")
+        assert cache.get_prefix("c/") == [cache.get("c/k")] == [client.get("c/k")]
+        assert cache.get_or_fill("c/missing", lambda: "", ttl=60) == b""
+        assert cache.get_or_fill("c/k", str, ttl=60) == b"new"

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+from unittest.mock import Mock
 
 import pytest
 from conftest import TIMEOUT, Cluster, until
@@ -176,3 +177,32 @@ def test_asyncio(client, server):
 
     publish(client, shop={"a": 1})
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(("begin", "end"), [(Cluster.pause, Cluster.resume), (Cluster.stop, Cluster.restart)])
+def test_a_program_with_a_password_starts_during_an_outage(tmp_path, begin, end):
+    (file := tmp_path / "shop.json").write_text('{"a": 1}')
+    with Cluster(tmp_path) as server:
+        server.cli("config", "set", "shop", "a", "2")
+        server.cli("user", "add", "root:secret", "--role", "root")
+        server.cli("auth", "enable")
+        begin(server)
+        with server.client(0.5, user="root", password="secret") as client:
+            shop = config.follow(client, "shop", copy=file)
+            assert shop.latest()["a"] == 1
+            end(server)
+            until(lambda: shop.latest()["a"] == 2)
+
+
+def test_a_reader_recovers_from_a_lack_of_memory(client, monkeypatch):
+    publish(client, shop={"a": 1})
+    with config.follow(client, "shop") as shop:
+        with monkeypatch.context() as patch:
+            patch.setattr("tenure._recipes.config_reader._combine", Mock(side_effect=MemoryError))
+            publish(client, shop={"a": 2})
+            assert "MemoryError" in str(until(lambda: shop.problem))
+        until(lambda: shop.latest()["a"] == 2)
+
+
+def test_a_rounded_number_causes_a_warning(caplog):
+    assert config.Config({"id": 2**53 + 1}, 0).get("id", type=float) == 2**53 and "id is rounded" in caplog.text

@@ -217,3 +217,26 @@ import sys, tenure, tenure.asgi, tenure.config, tenure.services, tenure.web_sess
 print(sys.modules.keys() & {"django", "gevent", "pytest", "starlette"})
 """
     assert python(code) == "set()\n"
+
+
+def test_projects_with_namespaces_do_not_share_sessions():
+    with override_settings(TENURE_SESSION_NAMESPACE="shop"):
+        assert web_sessions().get(key := saved(a=1)).namespace == "shop"
+    for other in "wiki", None:
+        with override_settings(TENURE_SESSION_NAMESPACE=other):
+            assert not SessionStore().exists(key)
+    with override_settings(TENURE_SESSION_NAMESPACE=""), pytest.raises(ImproperlyConfigured, match="NAMESPACE"):
+        saved(a=1)
+
+
+def test_a_project_without_a_namespace_gets_one_warning_at_its_start():
+    code = """
+import logging, sys, django.conf
+logging.basicConfig(stream=sys.stdout)
+django.conf.settings.configure()
+import tenure.django
+print("started")
+tenure.django.web_sessions()
+"""
+    warning, _ = python(code).splitlines()
+    assert "no namespace" in warning and "TENURE_SESSION_NAMESPACE" in warning

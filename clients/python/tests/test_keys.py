@@ -100,6 +100,8 @@ def test_a_cache_follows_its_prefix(client):
         (lambda c: c.cache("", strict=True), "not empty"),
         (lambda c: c.cache("a").get_or_fill("a", "page", ttl=1), "expected a function"),
         (lambda c: c.lock("a", permits=0), "permits must be"),
+        (lambda c: c.lock("a", ephemeral=True), "Pass `permits`"),
+        (lambda c: tenure.Client("127.0.0.1:1", close_timeout=-1), "close_timeout"),
         (lambda c: c.lock("a", permits=2, shared=True), "only one of both"),
         (lambda c: c.put("k", "v", ttl=0), "at least 0.1"),
         (lambda c: c.put("k", "v", ttl=1, lease=7), "only one of both"),

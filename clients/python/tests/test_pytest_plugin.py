@@ -80,3 +80,34 @@ def test_a_missing_or_failing_program_is_explained(tmp_path, monkeypatch):
         pytest_plugin._run(str(failing), tmp_path),
     ):
         pass
+
+
+def test_no_client_from_the_environment_reaches_the_real_cluster(client, server, tmp_path):
+    code = """
+import os, subprocess, sys, pytest, tenure
+real = os.environ["TENURE_ENDPOINTS"]
+unused, connected, secure = (tenure.Client(timeout=60, tls=tls) for tls in (None, None, tenure.Tls()))
+cache = connected.cache("k", max_age=0)
+
+@pytest.fixture(scope="session", autouse=True)
+def around_the_server():
+    def write():
+        with pytest.raises(tenure.Unavailable, match="must-request-tenure_server"):
+            tenure.Client(timeout=0.1).put("k", "fixture")
+    write()
+    yield
+    write()
+
+def test_writes(tenure_client, monkeypatch):
+    subprocess.run([sys.executable, "-c", "import tenure; tenure.Client(timeout=60).put('k', 'child')"], check=True)
+    monkeypatch.setenv("TENURE_ENDPOINTS", real)
+    for client in unused, connected, secure, tenure.Client(timeout=60):
+        client.put("k", "test")
+    assert tenure_client.get("k").version == cache.get("k").version == 5
+    assert tenure.Client(real, timeout=60).get("k").value == b"real"
+    monkeypatch.setenv("TENURE_ENDPOINTS", "127.0.0.1:1")
+    assert tenure.Client()._cores.endpoints[0].text == "127.0.0.1:1"
+"""
+    client.put("k", "real")
+    done = run(tmp_path, code, TENURE_ENDPOINTS=server.addresses[0])
+    assert done.returncode == 0 and client.get("k").version == 1, done.stdout

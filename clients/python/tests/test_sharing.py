@@ -11,6 +11,7 @@ from ports import free_address
 from test_locks import queue_has, run
 
 import tenure
+from tenure._locks.claim import Claim
 
 
 def test_readers_share_a_lock_and_do_not_overtake_a_writer(client):
@@ -217,3 +218,74 @@ def test_callers_take_turns_on_a_session_that_is_older_than_authentication(tmp_p
                     with pytest.raises(tenure.LockTimeout):
                         session.lock("a", **options)
             assert second.result().token > first.token
+
+
+@pytest.mark.parametrize("options", [{"shared": True}, {"permits": 20}, {"permits": 20, "ephemeral": True}])
+def test_callers_that_need_not_wait_enter_together(client, server, monkeypatch, options):
+    enter, barrier, claims = Claim.enter, asyncio.Barrier(19), []
+
+    async def enter_together(claim, **options):
+        claims.append(claim)
+        if len(claims) > 1:
+            await barrier.wait()
+        await enter(claim, **options)
+
+    async def scenario(aio):
+        session, all_wait = await aio.session(600), threading.Event()
+        aio._runner.post(all_wait.wait)
+        calls = asyncio.gather(*(session.lock("a", timeout=0, **options) for _ in range(20)))
+        asyncio.get_running_loop().call_soon(all_wait.set)
+        assert len({lock.token for lock in await calls}) == 20
+
+    monkeypatch.setattr(Claim, "enter", enter_together)
+    run(server, scenario)
+
+
+@pytest.mark.parametrize("options", [{"shared": True}, {"permits": 3}])
+def test_callers_that_enter_together_do_not_overtake_a_writer(client, server, options):
+    async def scenario(aio):
+        session = await aio.session(600)
+        calls = [asyncio.create_task(session.lock("a", **({} if at == 3 else options))) for at in range(7)]
+        await asyncio.to_thread(queue_has, client, 7)
+        for start, end in (0, 3), (3, 4), (4, 7):
+            for lock in await asyncio.gather(*calls[start:end]):
+                assert not any(call.done() for call in calls[end:])
+                await lock.release()
+
+    run(server, scenario)
+
+
+def test_earlier_numbers_of_permits_get_the_stored_one(client, server, wiretap):
+    session = client.session(600)
+    for permits in 1, 9, 3:
+        client.resize("a", permits)
+    for _ in range(3):
+        session.lock("a", permits=1, timeout=0)
+    read_count = len(wiretap.calls("/Range"))
+    with pytest.raises(tenure.LockTimeout):
+        session.lock("a", permits=1, timeout=0)
+    assert len(wiretap.calls("/Range")) == read_count
+    with pytest.raises(tenure.InvalidArgument, match="has 3 permits, not 5"):
+        session.lock("a", permits=5)
+    server.cli("compact", str(client.put("k", "v")))
+    with pytest.raises(tenure.LockTimeout):
+        session.lock("a", permits=5, timeout=0)
+    for _ in range(18):
+        client.resize("long", 1)
+    session.lock("long", permits=5)
+
+
+def test_an_ephemeral_semaphore_leaves_no_key(client):
+    def take(permits=2, **options):
+        return client.lock("a", ttl=600, permits=permits, ephemeral=True, **options)
+
+    with ThreadPoolExecutor() as pool, take():
+        with pytest.raises(tenure.LockTimeout):
+            take(3, timeout=0)
+        with take():
+            third = pool.submit(take)
+            queue_has(client, 3)
+            assert not third.done()
+        with third.result():
+            assert [key.value for key in client.get_prefix("")] == [b"\0permitted 2"] * 2
+    assert client.get_prefix("") == []

@@ -1,11 +1,12 @@
 """Web sessions, checked against the `tenure` program."""
 
 import asyncio
+import functools
 import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import TIMEOUT, until
+from conftest import TIMEOUT, Cluster, until
 
 import tenure
 from tenure._core import Core
@@ -162,3 +163,85 @@ def test_asyncio(client, server):
             assert await sessions.end(session) and await sessions.end_all("alice") == 0
 
     asyncio.run(main())
+
+
+def test_a_session_is_worthless_in_other_namespaces(client, wiretap, caplog):
+    stores = [WebSessions(client, namespace=name) for name in ("shop", "shop.2", None)]
+    assert caplog.text.count("no namespace") == 1
+    for own, root in zip(stores, ("/web-sessions/shop", "/web-sessions/shop.2", ""), strict=True):
+        token, session = own.create("alice")
+        for other in set(stores) - {own}:
+            other.touch(session)
+            assert other.get(token) is other.rotate(session) is other.merge(session, {"a": 1}) is None
+            assert not (other.change(session, print) or other.end(session) or other.end_all("alice"))
+        keys = [key.key.decode() for key in client.get_prefix("")]
+        assert keys == [f"{root}/sessions-by-user/alice/{session.id}", f"{root}/sessions/{session.id}"]
+        assert own.of_user("alice") == [session] and own.end(session)
+    assert not wiretap.calls("KeepAlive")
+
+
+@pytest.mark.parametrize("namespace", ["", "a/b", ".a", "é", "a\n", "a" * 65, 7])
+def test_bad_namespaces(client, namespace):
+    with pytest.raises(tenure.InvalidArgument, match="1 to 64 characters"):
+        WebSessions(client, namespace=namespace)
+
+
+def increment(content):
+    content.data["n"] += 1
+
+
+def test_concurrent_changes_cost_one_write_each(client, wiretap, monkeypatch):
+    async def main():
+        sessions = AsyncWebSessions(client, namespace="shop")
+        token, session = await sessions.create(data={"n": 0})
+        cancelled = asyncio.create_task(sessions.change(session, len))
+        asyncio.get_running_loop().call_soon(cancelled.cancel)
+        calls = [sessions.change(session, function) for function in [lambda _: 1 / 0] + [increment] * 30]
+        calls += [sessions.merge(session, {str(number): 1}) for number in range(30)]
+        await asyncio.gather(*calls, return_exceptions=True)
+        return (await sessions.get(token)).data
+
+    monkeypatch.setattr("tenure._recipes.web_changes.FUNCTION_TIMEOUT", 600)
+    data = asyncio.run(main())
+    assert (data["n"], len(data)) == (30, 31)
+    assert len({write.metadata[b"tenure-write-id"] for write in wiretap.writes()}) == 61
+
+
+@pytest.mark.parametrize("in_thread", [False, True])
+def test_the_function_of_a_change_may_change_the_same_session(sessions, monkeypatch, in_thread):
+    def change(content):
+        merge = functools.partial(sessions.merge, session, {"inner": 1})
+        assert pool.submit(merge).result() if in_thread else merge()
+        increment(content)
+
+    monkeypatch.setattr("tenure._recipes.web_changes.FUNCTION_TIMEOUT", 0.05 if in_thread else 600)
+    _, session = sessions.create(data={"n": 0})
+    with ThreadPoolExecutor() as pool:
+        assert sessions.change(session, change).data == {"n": 1, "inner": 1}
+
+
+def test_the_timeouts_of_queued_changes_do_not_add_up(tmp_path):
+    async def main():
+        sessions = AsyncWebSessions(hasty)
+        calls = asyncio.gather(*(sessions.merge(session, {"a": 1}) for _ in range(300)), return_exceptions=True)
+        return await asyncio.wait_for(calls, TIMEOUT)
+
+    with Cluster(tmp_path) as server, server.client() as client, server.client(0.5) as hasty:
+        _, session = WebSessions(client).create()
+        server.pause()
+        assert set(map(type, asyncio.run(main()))) == {tenure.Unavailable}
+        server.resume()
+
+
+def test_close_sends_pending_touches(client, server, wiretap):
+    with server.client() as other:
+        sessions = WebSessions(other, namespace="shop")
+        sessions.touch(session := sessions.create()[1])
+        assert not wiretap.calls("KeepAlive")
+    assert wire.KeepAliveRequest.FromString(wiretap.calls("KeepAlive")[0].messages[0]).ids == [session.lease]
+
+
+def test_data_that_json_changes_causes_one_warning(sessions, caplog):
+    for _ in range(2):
+        sessions.create(data={"by number": {7: "secret"}, "pair": (1, 2), "plain": [1.5, None]})
+    assert caplog.text.count("JSON changes") == 2 and "secret" not in caplog.text

@@ -8,33 +8,17 @@ block.
 import asyncio
 import contextlib
 import inspect
-import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from ._core import Core
 from ._interrupts import Guard, caller
+from ._leases.hold import CLOSING
 from ._locks.acquisition import Entry
 from ._locks.claim import timeout_at
 from ._runtime.clock import now
-
-
-@dataclass(frozen=True)
-class Owner:
-    thread: threading.Thread
-    task: "asyncio.Task[object] | None"
-
-    @staticmethod
-    def current() -> "Owner":
-        try:
-            task = asyncio.current_task()
-        except RuntimeError:
-            task = None
-        return Owner(threading.current_thread(), task)
-
-    def includes(self, other: "Owner") -> bool:
-        """A block that started outside of a task includes the tasks of an `asyncio.run` inside it."""
-        return self == other if self.task else self.thread is other.thread
+from ._runtime.owner import Owner
+from ._runtime.runner import closed
 
 
 @dataclass(frozen=True)
@@ -148,6 +132,8 @@ class Blocks:
         try:
             # Reports a loss that happened before the first block.
             await self._core.locks.release(self._latest)
+            if self._latest.ended is CLOSING:
+                raise closed()
             return Block(await self._again(max(0, end - now())), start)
         except BaseException:
             self._release_mutex()

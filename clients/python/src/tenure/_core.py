@@ -1,10 +1,13 @@
 """The one implementation behind the clients for threads and for asyncio. Its coroutines run in the client's loop."""
 
+import asyncio
 import atexit
 import contextlib
 import functools
+import logging
 import os
 import socket
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
 from . import _arguments as arguments
@@ -14,27 +17,33 @@ from ._caches.mirror import Mirror
 from ._caches.strict import StrictLease
 from ._leases.grants import GrantSpec, Leases
 from ._leases.lease import Lease
+from ._leases.renewer import BATCH_MAX
 from ._leases.spec import TTL_MIN, HasLease, LeaseSpec, adaptation, new_lease
 from ._leases.table import list_all
 from ._locks import acquisition
 from ._locks.acquisition import Locks
+from ._locks.runs import Runs
 from ._net.cluster import TXN, Cluster
 from ._net.endpoint import Endpoint
 from ._net.member import Member
 from ._net.renewal_stream import RenewalStreams
 from ._net.supervisor import Supervisor
+from ._runtime.log import log
 from ._runtime.runner import Runner, closed
 from ._watch import Watches
 from ._wire import etcd
 from ._wire import leases as wire
-from .errors import InvalidArgument, PermissionDenied, Refused, TenureError, Unavailable
+from .errors import Cause, Closed, InvalidArgument, Loss, PermissionDenied, Refused, TenureError, Unavailable
 
 
 class Cores:
     """The cores of one client. Each process starts its own with its first call."""
 
-    def __init__(self, endpoints: Sequence[Endpoint], login: tuple[str, str] | None, timeout: float) -> None:
+    def __init__(
+        self, endpoints: Sequence[Endpoint], login: tuple[str, str] | None, timeout: float, close_timeout: float
+    ) -> None:
         self.endpoints, self.login, self.timeout = endpoints, login, timeout
+        self.close_timeout = close_timeout
         # A forked process keeps those of its ancestors, because their finalizers would use shared sockets.
         self._by_pid: dict[int, Core] = {}
         self._is_closed = False
@@ -51,6 +60,18 @@ class Cores:
             new.close()
         return core
 
+    def move_to(self, address: str) -> None:
+        """Uses only this server from now on, without TLS."""
+        self.endpoints = [Endpoint(address, "", None)]
+        if core := self._by_pid.get(os.getpid()):
+            with contextlib.suppress(Closed):
+                core.runner.block(core.cluster.move_to(self.endpoints[0]))
+
+    async def close_async(self) -> None:
+        if core := self._by_pid.get(os.getpid()):
+            core.runs.note_close(blocks_thread=False)
+        await asyncio.to_thread(self.close)
+
     def close(self) -> None:
         self._is_closed = True
         if core := self._by_pid.get(os.getpid()):
@@ -65,18 +86,42 @@ class Core:
 
     def __init__(self, family: Cores) -> None:
         self.family = family
-        self.runner = Runner()
+        self.runner = Runner(self._report_failure, lambda: self.cluster.close())
         members = [Member(self.runner, endpoint, family.login, family.timeout) for endpoint in family.endpoints]
         self.cluster = Cluster(self.runner, members, family.timeout)
         self.watches = Watches(Supervisor(self.cluster))
         self.leases = Leases(self.watches)
         self.locks = Locks(self.watches, self.leases)
+        self.runs = Runs(self.leases)
+        # How many batches of touches still have to renew the lease of each web session.
+        self.pending_touches = Counter[int]()
         self.holder = f"{os.getpid()}@{socket.gethostname()}"
         self._confirmations = RenewalStreams(self.cluster, "/tenure.v1.Caches/Confirm", wire.ConfirmResponse)
 
     def close(self) -> None:
-        """Revokes all sessions, and ends the thread."""
-        self.runner.stop(lambda: self.leases.close(acquisition.CLEANUP_TIMEOUT), self.cluster.close)
+        """Stops the runs, sends pending touches, revokes the sessions that no run needs, and ends the thread."""
+        self.runs.note_close(blocks_thread=True)
+        self.runner.stop(lambda: self.runs.stop(self.family.close_timeout), self._release_all)
+
+    async def _release_all(self) -> None:
+        touching = self.runner.spawn(self._send_touches(list(self.pending_touches)))
+        await self.runs.abandon()
+        await self.leases.close(acquisition.CLEANUP_TIMEOUT)
+        await touching
+
+    async def _send_touches(self, ids: list[int]) -> None:
+        timeout = acquisition.CLEANUP_TIMEOUT
+        try:
+            async with asyncio.timeout(timeout):
+                for at in range(0, len(ids), BATCH_MAX):
+                    request = wire.KeepAliveRequest(ids=ids[at : at + BATCH_MAX])
+                    await self.leases.renewer.streams.ask(request, 0, self.cluster.timeout, timeout)
+        except (TenureError, TimeoutError) as error:
+            log(logging.WARNING, "cannot send the last touches of web sessions: %r", error)
+
+    def _report_failure(self, failure: str) -> None:
+        renewer = self.leases.renewer
+        renewer.lose(list(renewer.leases.values()), Loss(Cause.UNANSWERED, failure))
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
         response = await self._send(request)

@@ -7,10 +7,14 @@ import math
 import os
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Generic, NamedTuple, ParamSpec, Protocol, TypeVar
+from contextlib import AbstractContextManager
+from typing import Any, Generic, NamedTuple, ParamSpec, Protocol, TypeVar
 
 from . import _arguments as arguments
 from . import _callbacks as callbacks
+from . import _redirect as redirect
+from . import _upgrades as upgrades
+from ._arguments import Text
 from ._blocks import Blocks
 from ._caches.fill import Filler
 from ._caches.mirror import Mirror
@@ -18,7 +22,9 @@ from ._core import Core, Cores
 from ._interrupts import Statement
 from ._leases.hold import Hold, State
 from ._leases.lease import Lease
+from ._leases.spec import LeaseSpec
 from ._locks.acquisition import Entry
+from ._locks.queue import Request
 from ._net import endpoint
 from ._net.tls import Tls
 from ._runtime.clock import now
@@ -83,18 +89,23 @@ class ClientBase:
         user: str | None = None,
         password: str | None = None,
         timeout: float = 5,
+        close_timeout: float = 10,
     ) -> None:
         """Starts its thread and connects with the first call.
 
         Without `endpoints`, or with None, the variable TENURE_ENDPOINTS applies if it is set. `timeout` is how many
-        seconds a call tries to reach the cluster.
+        seconds a call tries to reach the cluster. `close_timeout` is how long `close` waits for the functions of `lead`
+        and `locked`.
         """
         login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
         if login is None and (user, password) != (None, None):
             raise InvalidArgument("pass both `user` and `password` as strings, or neither")
         login = login and (arguments.text("user", login[0]), arguments.text("password", login[1]))
         arguments.milliseconds("timeout", timeout, 0.001)
-        self._cores = Cores(endpoint.parse(endpoints, tls), login, timeout)
+        close_timeout = arguments.seconds("close_timeout", close_timeout)
+        self._cores = Cores(endpoint.parse(endpoints, tls), login, timeout, close_timeout)
+        if endpoints is None:
+            redirect.add(self._cores)
 
     @property
     def _core(self) -> Core:
@@ -103,6 +114,35 @@ class ClientBase:
     @property
     def _runner(self) -> Runner:
         return self._core.runner
+
+    def _current_lock(self) -> Any:
+        if runs := self._core.runs.current():
+            return runs[-1].lock
+        raise RuntimeError(
+            "only a function that holds a lock from `locked` or `lead` of this client has a current lock"
+        )
+
+
+class LockOptions(NamedTuple):
+    """The arguments of `Client.lock` and `Client.locked`."""
+
+    ttl: float
+    holder: str | None
+    timeout: float | None
+    shared: bool
+    permits: int | None
+    ephemeral: bool
+
+    def take(self, core: Core, name: Text) -> Work[Entry]:
+        return self._prepare(core, name)()
+
+    def start_run(self, core: Core, name: Text) -> Work[Entry]:
+        return core.runs.start(self._prepare(core, name), is_nested=bool(core.runs.current()))
+
+    def _prepare(self, core: Core, name: Text) -> Callable[[], Work[Entry]]:
+        request = Request.of(name, self.timeout, shared=self.shared, permits=self.permits, ephemeral=self.ephemeral)
+        new_spec = core.grant_spec_factory(LeaseSpec(self.ttl, self.holder))
+        return functools.partial(core.locks.take_alone, new_spec, upgrades.recognize(core, request))
 
 
 class Held:
@@ -137,18 +177,20 @@ class Held:
 
     def on_at_risk(self, callback: Callable[[], object]) -> None:
         """Calls a function each time that it gets at risk. It runs as for `on_lost`."""
-        self._check_callback(callback)
-        launch = type(self)._launcher()
-        self._runner.detach(lambda hold: callbacks.report_risks(hold, callback, launch), self._hold)
+        self._report(callbacks.report_risks, callback)
 
     def on_lost(self, callback: Callable[[Loss], object]) -> None:
         """Calls a function once when it is lost, or at once if it already is. Giving it up is no loss.
 
         The function gets a thread or a greenlet of its own. With `aio.Client`, it gets a task, and may be async.
         """
+        self._report(callbacks.report_loss, callback)
+
+    def _report(self, report: Callable[..., Work[None]], callback: Callable[..., object]) -> None:
         self._check_callback(callback)
-        launch = type(self)._launcher()
-        self._runner.detach(lambda hold: callbacks.report_loss(hold, callback, launch), self._hold)
+        launch = functools.partial(self._runner.loop.insist, type(self)._launcher())
+        callback = self._core.runs.as_part(self._hold, callback)
+        self._runner.detach(lambda hold: report(hold, callback, launch), self._hold)
 
     def _check_callback(self, callback: object) -> None:
         arguments.function(callback)
@@ -182,6 +224,9 @@ class SessionBase(Held):
     @property
     def _lease(self) -> Lease:
         return self._own
+
+    def _acquire(self, request: Request) -> Work[Entry]:
+        return self._core.locks.take(self._own, upgrades.recognize(self._core, request, self._own))
 
     def _check_can_start_block(self) -> None:
         self.check()
@@ -230,6 +275,11 @@ class LockBase(Held):
     def __init__(self, core: Core, entry: Entry) -> None:
         super().__init__(core)
         self._blocks = Blocks(core, entry)
+        self._first_entry = entry
+
+    def _running(self) -> AbstractContextManager[None]:
+        """Surrounds the function for which `lead` or `locked` has taken this lock."""
+        return self._core.runs.inside(self._first_entry, self)
 
     @property
     def _entry(self) -> Entry:
@@ -265,7 +315,9 @@ class LockBase(Held):
 
 def leads_again(core: Core, leadership: LockBase | None, error: Closed | LeaseLost) -> bool:
     """Whether a leader loop goes on after an error. Raises it if it comes from another session or client."""
-    if not core.runner.is_usable:
+    if core.runner.failure:
+        core.runner.check()
+    if core.runs.is_closing or not core.runner.is_usable:
         return False
     if isinstance(error, Closed) or (leadership and leadership.loss == Loss(Cause.RELEASED)):
         raise error

@@ -75,11 +75,12 @@ class Exit:
 
 
 def _callers() -> Iterator[FrameType]:
-    """The frames of this package, and then the innermost one of the program."""
+    """The frames of this package, and then the innermost one of the program. The wrappers of `locked` count as such."""
     frame = inspect.currentframe()
     while frame and (frame := frame.f_back):
         yield frame
-        if not frame.f_globals.get("__name__", "").startswith(_PACKAGE):
+        module = frame.f_globals.get("__name__", "")
+        if not module.startswith(_PACKAGE) or module == _PACKAGE + "_decorators":
             return
 
 

@@ -7,14 +7,14 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
-from . import _callbacks, _watch
+from . import _callbacks, _decorators, _upgrades, _watch, aio
 from . import _kv as kv
 from ._arguments import Text
 from ._blocks import Block, CallSite
 from ._caches.fill import Mark
 from ._caches.mirror import Mirror
 from ._core import Core
-from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, SessionBase, leads_again
+from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, LockOptions, SessionBase, leads_again
 from ._interrupts import Exit, Guard, Statement, is_for_with
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._leases import grace
@@ -139,6 +139,8 @@ class Lock(LockBase, _Waits):
             block.guard = statement
             statement.at_end(lambda: runner.detach(blocks.end, block))
             self._unentered.dismiss()
+            if statement.exit():
+                _upgrades.note_block(self._core, block)
 
         runner.open(blocks.enter(start), blocks.end, guard)
         return self
@@ -198,20 +200,30 @@ class Session(SessionBase, _Waits, _Closing):
             statement.dismiss()
 
     def lock(
-        self, name: Text, *, timeout: float | None = None, shared: bool = False, permits: int | None = None
+        self,
+        name: Text,
+        *,
+        timeout: float | None = None,
+        shared: bool = False,
+        permits: int | None = None,
+        ephemeral: bool = False,
     ) -> Lock:
         """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock.
 
         A `shared` lock is held together with other shared ones. With `permits`, it is a semaphore for that many holders,
-        and all callers must pass the same number. All callers get the lock in order, even if they share a session.
+        and all callers must pass the same number, or one from before a `resize`. An `ephemeral` semaphore leaves no key
+        when it is idle. All callers get the lock in order, even if they share a session.
+
+        Inside a `with` block that shares the lock, an exclusive call is an upgrade, unless its timeout is 0. It raises
+        `LockTimeout` at once if others hold the lock or wait for it.
         """
-        locks, request = self._core.locks, Request.of(name, timeout, shared=shared, permits=permits)
-        return _open(self._core, locks.take(self._lease, request), locks.release, Lock)
+        request = Request.of(name, timeout, shared=shared, permits=permits, ephemeral=ephemeral)
+        return _open(self._core, self._acquire(request), self._core.locks.release, Lock)
 
     def campaign(self, name: Text, value: Text, *, timeout: float | None = None) -> Leadership:
         """Waits until this session leads the election."""
-        locks, request = self._core.locks, Request.of(name, timeout, value=value)
-        return _open(self._core, locks.take(self._lease, request), locks.release, Leadership)
+        request = Request.of(name, timeout, value=value)
+        return _open(self._core, self._acquire(request), self._core.locks.release, Leadership)
 
     def txn(
         self, *, when: Sequence[Compare] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
@@ -273,10 +285,14 @@ class Cache(CacheBase, _Closing):
     """
 
     def get(self, key: Text) -> KeyValue | None:
-        return self._fresh().get(self._mirror.inside(key))
+        runner, mirror, _ = self._copy
+        key = mirror.inside(key)
+        return mirror.get(key) if mirror.is_fresh() else next(iter(runner.block(mirror.fetch(key))), None)
 
     def get_prefix(self, prefix: Text) -> list[KeyValue]:
-        return self._fresh().get_prefix(self._mirror.inside(prefix))
+        runner, mirror, _ = self._copy
+        prefix = mirror.inside(prefix)
+        return mirror.get_prefix(prefix) if mirror.is_fresh() else runner.block(mirror.fetch(prefix, prefix=True))
 
     def get_or_fill(self, key: Text, compute: Callable[[], Text], *, ttl: float) -> bytes:
         """The value of a key. If it is missing, one caller in the cluster computes it, and stores it for `ttl` seconds.
@@ -297,11 +313,6 @@ class Cache(CacheBase, _Closing):
                 runner.detach(filler.unmark, found)
             if value is not None:
                 return value
-
-    def _fresh(self) -> Mirror:
-        if not (mirror := self._mirror).is_fresh():
-            self.refresh()
-        return mirror
 
     def refresh(self) -> None:
         """Waits until the cache has all writes that were acknowledged before this call."""
@@ -420,18 +431,14 @@ class Client(ClientBase, _Closing):
         timeout: float | None = None,
         shared: bool = False,
         permits: int | None = None,
+        ephemeral: bool = False,
     ) -> Lock:
         """Like `Session.lock`, with a session of its own that ends with the lock.
 
         It waits through outages. Without a timeout, it raises `Unavailable` only if this client has never had an answer.
         """
-        core, request = self._core, Request.of(name, timeout, shared=shared, permits=permits)
-        return _open(
-            core,
-            core.locks.take_alone(core.grant_spec_factory(LeaseSpec(ttl, holder)), request),
-            core.locks.release,
-            Lock,
-        )
+        core, options = self._core, LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
+        return _open(core, options.take(core, name), core.locks.release, Lock)
 
     def locked(
         self,
@@ -442,27 +449,31 @@ class Client(ClientBase, _Closing):
         timeout: float | None = None,
         shared: bool = False,
         permits: int | None = None,
+        ephemeral: bool = False,
     ) -> Callable[[Callable[_P, _T]], Callable[_P, _T]]:
         """A decorator that runs each call in a `with` block of `lock`. A call from within that block waits for itself.
 
-        `name` can be a function that gets the arguments of the call, and returns the name.
+        `name` can be a function that gets the arguments of the call, and returns the name. A generator holds the lock
+        from its first step until it ends or is closed. `current_lock` tells the function of a risk or a loss.
         """
+        options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
 
-        def decorate(function: Callable[_P, _T]) -> Callable[_P, _T]:
-            _check_is_plain(function)
+        def take(chosen: Text) -> Lock:
+            core = self._core
+            return _open(core, options.start_run(core, chosen), core.locks.release, Lock)
 
-            @functools.wraps(function)
-            def call(*positional: _P.args, **named: _P.kwargs) -> _T:
-                chosen = name(*positional, **named) if callable(name) else name
-                with self.lock(chosen, ttl=ttl, holder=holder, timeout=timeout, shared=shared, permits=permits):
-                    return function(*positional, **named)
+        return functools.partial(_decorators.for_threads, name, take, functools.partial(aio._start_run, self, options))
 
-            return call
-
-        return decorate
+    def current_lock(self) -> Lock:
+        """The lock of the innermost function that `locked` or `lead` runs. Raises `RuntimeError` outside of one."""
+        lock: Lock = self._current_lock()
+        return lock
 
     def resize(self, name: Text, permits: int) -> None:
-        """Changes the number of permits of a semaphore. Holders keep theirs until they release them."""
+        """Changes the number of permits of a semaphore. Holders keep theirs until they release them.
+
+        Callers that pass an earlier number use the new one. An ephemeral semaphore is not affected.
+        """
         self.put(arguments.name(name), str(arguments.number("permits", permits, 1)))
 
     def lead(
@@ -477,18 +488,19 @@ class Client(ClientBase, _Closing):
         """Runs `work` whenever this process leads the election. After a loss, it campaigns again with a new session.
 
         The leadership counts as lost once a third of the TTL is left. `work` must then return, so it should loop on
-        `while not leadership.wait_lost(1)`, or write only through the leadership.
+        `while not leadership.wait_lost(1)`. `close` ends that loop too, but guarded writes work while it waits.
 
         Returns if `work` returns while it still leads, or if the client is closed. Passes on all errors but its own loss.
         """
         _check_is_plain(work)
         core, request = self._core, Request.of(name, None, value=value)
-        new_spec = core.grant_spec_factory(LeaseSpec(ttl, holder))
+        campaign = functools.partial(core.locks.campaign, core.grant_spec_factory(LeaseSpec(ttl, holder)), request)
         while True:
             leadership = None
             try:
-                with _open(core, core.locks.campaign(new_spec, request), core.locks.release, Leadership) as leadership:
-                    work(leadership)
+                with _open(core, core.runs.start(campaign), core.locks.release, Leadership) as leadership:
+                    with leadership._running():
+                        work(leadership)
                 return
             except (Closed, LeaseLost) as error:
                 if not leads_again(core, leadership, error):
@@ -509,7 +521,11 @@ class Client(ClientBase, _Closing):
                 return
 
     def close(self) -> None:
-        """Revokes all sessions of this client in this process. This also happens when the program exits."""
+        """Revokes all sessions of this client in this process. This also happens when the program exits.
+
+        It first reports a loss to the functions of `lead` and `locked`, and waits up to `close_timeout` for them. If one still
+        runs then, or is the caller, its lock is left to expire. Pending touches of web sessions are sent.
+        """
         self._cores.close()
 
 

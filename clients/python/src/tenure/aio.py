@@ -6,20 +6,19 @@ Renewals run in a thread of their own, so they go on while the program's loop is
 import asyncio
 import contextlib
 import functools
-import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from types import TracebackType
-from typing import Any, ParamSpec, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 from . import _arguments as arguments
-from . import _callbacks, _watch
+from . import _callbacks, _decorators, _upgrades, _watch
 from . import _kv as kv
 from ._arguments import Text
 from ._blocks import Block, CallSite
 from ._caches.mirror import Mirror
 from ._core import Core
-from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, SessionBase, leads_again
+from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, LockOptions, SessionBase, leads_again
 from ._interrupts import Statement
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._leases import grace
@@ -30,12 +29,11 @@ from ._locks import queue
 from ._locks.acquisition import Entry
 from ._locks.queue import Request
 from ._runtime.runner import Runner, Undo, Work
-from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
+from .errors import Closed, LeaseLost, LockLost, Loss, TenureError
 
 __all__ = ["Cache", "Client", "Leadership", "LeaseWatch", "Lock", "Opening", "Session", "Watch"]
 
 _T = TypeVar("_T")
-_P = ParamSpec("_P")
 _L = TypeVar("_L", bound="Lock")
 _C = TypeVar("_C", bound=AbstractAsyncContextManager[object, None])
 
@@ -90,6 +88,11 @@ def _open(
 
 def _take(core: Core, start: Callable[[], Work[Entry]], kind: type[_L]) -> Opening[_L]:
     return _open(core.runner, start, core.locks.release, lambda entry: kind(core, entry))
+
+
+def _start_run(client: ClientBase, options: LockOptions, name: Text) -> "Opening[Lock]":
+    core = client._core
+    return _take(core, lambda: options.start_run(core, name), Lock)
 
 
 class _Closing:
@@ -167,6 +170,7 @@ class Lock(LockBase, _Waits):
         blocks, start = self._blocks, CallSite.current()
         block = blocks.adopt(start) or await self._runner.wait(blocks.acquire(start), blocks.end)
         blocks.push(block)
+        _upgrades.note_block(self._core, block)
         # A timeout that expires at the loss tells its own cancellation from those of others.
         scope = await asyncio.timeout(None).__aenter__()
         self._alarms[block] = scope, asyncio.create_task(self._interrupt_at_loss(block, scope))
@@ -182,20 +186,24 @@ class Lock(LockBase, _Waits):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         block = self._blocks.pop()
-        if not block:
-            return await self.release()
-        scope, alarm = self._alarms.pop(block)
-        alarm.cancel()
+        was_interrupted = False
+        if block:
+            scope, alarm = self._alarms.pop(block)
+            alarm.cancel()
+            try:
+                await scope.__aexit__(kind, error, trace)
+            except TimeoutError:
+                was_interrupted = True
         try:
-            await scope.__aexit__(kind, error, trace)
-        except TimeoutError:
-            kind = None
-        try:
-            if not self._runner.is_forked:
+            if not block:
+                await self.release()
+            elif not self._runner.is_forked:
                 await self._give_up(block.entry, self._blocks.end, block)
+                if was_interrupted:
+                    block.entry.check()
         except LockLost:
             # A cancellation by someone else must not become an error that the program handles.
-            if kind is None or issubclass(kind, Exception):
+            if was_interrupted or kind is None or issubclass(kind, Exception):
                 raise
 
 
@@ -227,20 +235,27 @@ class Session(SessionBase, _Waits, _Closing):
             await self.close()
 
     def lock(
-        self, name: Text, *, timeout: float | None = None, shared: bool = False, permits: int | None = None
+        self,
+        name: Text,
+        *,
+        timeout: float | None = None,
+        shared: bool = False,
+        permits: int | None = None,
+        ephemeral: bool = False,
     ) -> Opening[Lock]:
         """Waits in the queue for a lock, or raises `LockTimeout`. With a timeout of 0, only takes a free lock.
 
         A `shared` lock is held together with other shared ones. With `permits`, it is a semaphore for that many holders.
+        An `ephemeral` semaphore leaves no key when it is idle.
         """
-        return self._take(lambda: Request.of(name, timeout, shared=shared, permits=permits), Lock)
+        return self._take(lambda: Request.of(name, timeout, shared=shared, permits=permits, ephemeral=ephemeral), Lock)
 
     def campaign(self, name: Text, value: Text, *, timeout: float | None = None) -> Opening[Leadership]:
         """Waits until this session leads the election."""
         return self._take(lambda: Request.of(name, timeout, value=value), Leadership)
 
     def _take(self, request: Callable[[], Request], kind: type[_L]) -> Opening[_L]:
-        return _take(self._core, lambda: self._core.locks.take(self._lease, request()), kind)
+        return _take(self._core, lambda: self._acquire(request()), kind)
 
     async def txn(
         self, *, when: Sequence[Compare] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
@@ -298,10 +313,14 @@ class Cache(CacheBase, _Closing):
     """A copy of the keys with a prefix. If it is too old, a read asks the cluster first, or raises `Unavailable`."""
 
     async def get(self, key: Text) -> KeyValue | None:
-        return (await self._fresh()).get(self._mirror.inside(key))
+        runner, mirror, _ = self._copy
+        key = mirror.inside(key)
+        return mirror.get(key) if mirror.is_fresh() else next(iter(await runner.wait(mirror.fetch(key))), None)
 
     async def get_prefix(self, prefix: Text) -> list[KeyValue]:
-        return (await self._fresh()).get_prefix(self._mirror.inside(prefix))
+        runner, mirror, _ = self._copy
+        prefix = mirror.inside(prefix)
+        return mirror.get_prefix(prefix) if mirror.is_fresh() else await runner.wait(mirror.fetch(prefix, prefix=True))
 
     async def get_or_fill(self, key: Text, compute: Callable[[], Awaitable[Text]], *, ttl: float) -> bytes:
         """The value of a key. If it is missing, one caller in the cluster computes it, and stores it for `ttl` seconds."""
@@ -318,11 +337,6 @@ class Cache(CacheBase, _Closing):
                     return value
             finally:
                 runner.detach(filler.unmark, found)
-
-    async def _fresh(self) -> Mirror:
-        if not (mirror := self._mirror).is_fresh():
-            await self.refresh()
-        return mirror
 
     async def refresh(self) -> None:
         """Waits until the cache has all writes that were acknowledged before this call."""
@@ -422,15 +436,11 @@ class Client(ClientBase, _Closing):
         timeout: float | None = None,
         shared: bool = False,
         permits: int | None = None,
+        ephemeral: bool = False,
     ) -> Opening[Lock]:
         """Like `Session.lock`, with a session of its own that ends with the lock."""
-        core = self._core
-
-        def start() -> Work[Entry]:
-            request = Request.of(name, timeout, shared=shared, permits=permits)
-            return core.locks.take_alone(core.grant_spec_factory(LeaseSpec(ttl, holder)), request)
-
-        return _take(core, start, Lock)
+        core, options = self._core, LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
+        return _take(core, lambda: options.take(core, name), Lock)
 
     def locked(
         self,
@@ -441,26 +451,25 @@ class Client(ClientBase, _Closing):
         timeout: float | None = None,
         shared: bool = False,
         permits: int | None = None,
-    ) -> Callable[[Callable[_P, Awaitable[_T]]], Callable[_P, Coroutine[Any, Any, _T]]]:
-        """A decorator that runs each call in an `async with` block of `lock`. `name` can be a function of the arguments."""
+        ephemeral: bool = False,
+    ) -> _decorators.AsyncDecorator:
+        """A decorator that runs each call in an `async with` block of `lock`. `name` can be a function of the arguments.
 
-        def decorate(function: Callable[_P, Awaitable[_T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
-            if not inspect.iscoroutinefunction(function):
-                raise InvalidArgument(f"{function!r} must be an async function. Others need tenure.Client.")
-            run: Callable[_P, Awaitable[_T]] = function
+        An async generator holds the lock from its first step until it ends or is closed.
+        """
+        options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
+        return functools.partial(_decorators.for_asyncio, name, functools.partial(_start_run, self, options))
 
-            @functools.wraps(run)
-            async def call(*positional: _P.args, **named: _P.kwargs) -> _T:
-                chosen = name(*positional, **named) if callable(name) else name
-                async with self.lock(chosen, ttl=ttl, holder=holder, timeout=timeout, shared=shared, permits=permits):
-                    return await run(*positional, **named)
-
-            return call
-
-        return decorate
+    def current_lock(self) -> Lock:
+        """The lock of the innermost function that `locked` or `lead` runs. Raises `RuntimeError` outside of one."""
+        lock: Lock = self._current_lock()
+        return lock
 
     async def resize(self, name: Text, permits: int) -> None:
-        """Changes the number of permits of a semaphore. Holders keep theirs until they release them."""
+        """Changes the number of permits of a semaphore. Holders keep theirs until they release them.
+
+        Callers that pass an earlier number use the new one. An ephemeral semaphore is not affected.
+        """
         await self.put(arguments.name(name), str(arguments.number("permits", permits, 1)))
 
     async def lead(
@@ -483,8 +492,9 @@ class Client(ClientBase, _Closing):
         while True:
             leadership = None
             try:
-                async with _take(core, campaign, Leadership) as leadership:
-                    await work(leadership)
+                async with _take(core, lambda: core.runs.start(campaign), Leadership) as leadership:
+                    with leadership._running():
+                        await work(leadership)
                 return
             except (Closed, LeaseLost) as error:
                 if not leads_again(core, leadership, error):
@@ -505,5 +515,9 @@ class Client(ClientBase, _Closing):
                 return
 
     async def close(self) -> None:
-        """Revokes all sessions of this client in this process. This also happens when the program exits."""
-        await asyncio.to_thread(self._cores.close)
+        """Revokes all sessions of this client in this process. This also happens when the program exits.
+
+        It first cancels the functions of `lead` and `locked`, and waits up to `close_timeout` for them. If one still
+        runs then, or is the caller, its lock is left to expire. Pending touches of web sessions are sent.
+        """
+        await self._cores.close_async()

@@ -1,6 +1,7 @@
 """Session middleware for ASGI applications on asyncio, such as those of Starlette and FastAPI.
 
-Add it with `app.add_middleware(tenure.asgi.SessionMiddleware, client=client)`, and use `request.session` as a dict.
+Add it with `app.add_middleware(tenure.asgi.SessionMiddleware, client=client, namespace="shop")`, and use
+`request.session` as a dict.
 """
 
 import copy
@@ -13,6 +14,7 @@ from typing import Any, Literal
 from ._handles import ClientBase
 from ._recipes import documents
 from ._recipes import web_format as web
+from ._recipes.web_changes import update
 from ._recipes.web_format import Content, WebSession
 from ._recipes.web_store import Store, Stores, lifetime_ms
 from ._runtime.log import log
@@ -114,6 +116,7 @@ class _Ended(TenureError):
 class SessionMiddleware:
     """Reads the session before each request or websocket, and saves its changes before the response starts.
 
+    namespace: the name of the application. Its tokens are worthless in other namespaces.
     user_in: the entry for the user. If it changes, the session gets a new token. The user's name is the string or the
         number in it, or the `sub` or `id` of a dict. It also shows a user that another program has signed in.
     idle: a session ends after this many seconds without a request.
@@ -135,6 +138,7 @@ class SessionMiddleware:
         app: _Application,
         client: ClientBase,
         *,
+        namespace: str | None = None,
         user_in: str = "user",
         idle: float = web.IDLE,
         lifetime: float | None = None,
@@ -143,7 +147,7 @@ class SessionMiddleware:
         if not isinstance(user_in, str) or not isinstance(cookie, Cookie | None):
             raise InvalidArgument("user_in must be a str, and cookie like tenure.asgi.Cookie(name='session')")
         self._app = app
-        self._stores = Stores(client)
+        self._stores = Stores(client, namespace)
         self._user_in = user_in
         self._idle = web.checked(Content(idle=idle)).idle
         self._lifetime_ms = lifetime_ms(lifetime)
@@ -211,7 +215,7 @@ class SessionMiddleware:
         def change(content: Content) -> None:
             web.apply_changes(content.data, read, wanted.data)
 
-        if not await self._stores.wait(lambda store: store.update(old.id, change, token)):
+        if not await self._stores.wait(lambda store: update(store, old.id, change, token)):
             raise _Ended
         return token
 

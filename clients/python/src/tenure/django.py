@@ -1,6 +1,7 @@
 """A session backend for Django. In the settings:
 
     SESSION_ENGINE = "tenure.django"
+    TENURE_SESSION_NAMESPACE = "shop"  # the name of the application. Its tokens are worthless in other namespaces.
     TENURE_CLIENT = "shop.cluster.client"  # a client or its dotted path. The default uses TENURE_ENDPOINTS.
     TENURE_SESSION_LIFETIME = 12 * 3600  # ends sessions even if they are in use. A login restarts it. The default is None.
 
@@ -24,9 +25,12 @@ from . import Client
 from ._handles import ClientBase
 from ._recipes import documents
 from ._recipes import web_format as web
+from ._recipes.web_changes import update
 from ._recipes.web_format import Content, Stored
-from ._recipes.web_store import Store, Stores, lifetime_ms
+from ._recipes.web_store import NO_NAMESPACE, Store, Stores, lifetime_ms
+from ._runtime.log import warn_once
 from ._runtime.runner import Work
+from .errors import InvalidArgument
 from .web_sessions import WebSessions
 
 __all__ = ["SessionStore", "web_sessions"]
@@ -34,6 +38,7 @@ __all__ = ["SessionStore", "web_sessions"]
 # The entries in which Django keeps the primary key of the user, and the argument of `set_expiry`.
 _USER = "_auth_user_id"
 _EXPIRY = "_session_expiry"
+_NAMESPACE = "TENURE_SESSION_NAMESPACE"
 
 
 def web_sessions() -> WebSessions:
@@ -42,12 +47,29 @@ def web_sessions() -> WebSessions:
     client = import_string(client) if isinstance(client, str) else client
     if not isinstance(client, ClientBase | None):
         raise ImproperlyConfigured(f"TENURE_CLIENT must be a tenure.Client or its path, not {type(client).__name__}")
-    return _web_sessions(client)
+    return _web_sessions(client, _namespace())
 
 
-@functools.lru_cache(maxsize=8)
-def _web_sessions(client: ClientBase | None) -> WebSessions:
-    return WebSessions(client or Client())
+def _namespace() -> str | None:
+    if (namespace := getattr(settings, _NAMESPACE, None)) is None:
+        warn_once(NO_NAMESPACE, _NAMESPACE)
+    try:
+        return web.Keys(namespace).namespace
+    except InvalidArgument as error:
+        raise ImproperlyConfigured(f"{_NAMESPACE}: {error}") from None
+
+
+# Django imports the backend when it starts, so mistakes appear before the first request.
+if settings.configured:
+    _namespace()
+
+
+class _ProjectSessions(WebSessions):
+    def __init__(self, client: ClientBase | None, namespace: str | None) -> None:
+        self._stores = Stores(client or Client(), namespace, setting=None)
+
+
+_web_sessions = functools.lru_cache(maxsize=8)(_ProjectSessions)
 
 
 def _stores() -> Stores:
@@ -174,7 +196,7 @@ class SessionStore(SessionBase):
 
         async def work(store: Store) -> tuple[str, dict[str, Any]]:
             # A session that has ended must not come back.
-            if not id or not (session := await store.update(id, change)):
+            if not id or not (session := await update(store, id, change)):
                 raise UpdateError
             await store.touches.renew(session.lease, session.idle)
             return token, wanted.data

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from . import Client, aio
+from . import Client, _redirect, aio
 from ._core import Core
 from ._runtime.clock import now
 from ._wire import leases as wire
@@ -25,6 +25,8 @@ _START_TIMEOUT = 60
 # With the port 0, the system chooses a free one, so that concurrent runs cannot collide.
 _FLAGS = """--listen-client-urls=http://127.0.0.1:0 --listen-peer-urls= --log-format=json --unsafe-no-fsync --bcrypt-cost=4
 --wal-segment-bytes=8388608 --wal-spare-segments=0 --ballast-bytes=0""".split()
+# An endpoint that cannot exist. Its name appears in the error of a call.
+_NO_SERVER = "unix:/dev/null/this-fixture-must-request-tenure_server"
 # Runs the server until pytest has ended, even by SIGKILL. A pipe would not show that, because forked children keep it open.
 _SUPERVISOR = """
 import os, signal, subprocess, sys, time
@@ -46,14 +48,36 @@ class Server:
     log: Path
 
 
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Other fixtures of a test can start before the server, and end after it. They must not reach a real cluster either."""
+    if not _redirect.is_active() and _uses_server(item):
+        guard = contextlib.ExitStack()
+        item.config.add_cleanup(guard.close)
+        guard.enter_context(_redirected(_NO_SERVER))
+
+
+def _uses_server(item: pytest.Item) -> bool:
+    """A project may have a fixture of its own with this name."""
+    found = item._fixtureinfo.name2fixturedefs.get("tenure_server") if isinstance(item, pytest.Function) else None
+    return any(definition.func.__module__ == __name__ for definition in (found or ())[-1:])
+
+
+@contextlib.contextmanager
+def _redirected(endpoint: str) -> Iterator[None]:
+    with _redirect.to(endpoint), pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TENURE_ENDPOINTS", endpoint)
+        yield
+
+
 @pytest.fixture(scope="session")
 def tenure_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A Tenure server on a free port, for all tests of this process. Sets TENURE_ENDPOINTS to it.
 
+    All clients without explicit endpoints move to it, also those that already exist.
+
     The program is TENURE_BIN, or `tenure` on the PATH.
     """
-    with _run(_program(), tmp_path_factory.mktemp("tenure")) as server, pytest.MonkeyPatch.context() as patch:
-        patch.setenv("TENURE_ENDPOINTS", server.endpoint)
+    with _run(_program(), tmp_path_factory.mktemp("tenure")) as server, _redirected(server.endpoint):
         yield server
 
 

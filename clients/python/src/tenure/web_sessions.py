@@ -3,7 +3,7 @@
 The browser has a secret token, and the cluster stores only its hash. `tenure session`, the agent and the other
 libraries use the same sessions. For frameworks, see `tenure.django` and `tenure.asgi`.
 
-    sessions = WebSessions(client)
+    sessions = WebSessions(client, namespace="shop")
     token, session = sessions.create("alice", lifetime=12 * 3600)
 
     if session := sessions.get(token):  # with each request
@@ -11,11 +11,14 @@ libraries use the same sessions. For frameworks, see `tenure.django` and `tenure
         sessions.merge(session, {"theme": "dark"})
 """
 
-from collections.abc import Callable, Coroutine
+import contextlib
+from collections.abc import Callable, Coroutine, Iterator
+from contextvars import ContextVar
 from typing import Any
 
 from ._handles import ClientBase
 from ._recipes import web_format as web
+from ._recipes.web_changes import Change, update
 from ._recipes.web_format import Content, DamagedSession, Stored, WebSession
 from ._recipes.web_store import Store, Stores, lifetime_ms
 from ._runtime.runner import Work
@@ -23,15 +26,20 @@ from .errors import InvalidArgument
 
 __all__ = ["AsyncWebSessions", "Content", "DamagedSession", "WebSession", "WebSessions"]
 
+# The change whose function is running.
+_CHANGE: ContextVar[Change | None] = ContextVar("tenure.change", default=None)
+
 
 class WebSessions:
     """The web sessions of a cluster. Each read asks the cluster, so it never returns a session that has ended.
 
     Use one object for the whole program, because it collects the touches. Times are in seconds.
+
+    Give each application its own `namespace`. Tokens and sessions of other namespaces count as ended.
     """
 
-    def __init__(self, client: ClientBase) -> None:
-        self._stores = Stores(client)
+    def __init__(self, client: ClientBase, *, namespace: str | None = None) -> None:
+        self._stores = Stores(client, namespace)
 
     def create(
         self,
@@ -56,12 +64,12 @@ class WebSessions:
     def change(self, session: WebSession, change: Callable[[Content], object]) -> WebSession | None:
         """Calls a function that changes the current content, and stores the result. Returns None if the session has ended.
 
-        If another request writes in between, the function is called again. So concurrent requests lose nothing.
+        The changes of one client wait for each other. If another write comes between, the function is called again.
         """
-        id = _id(session)
-        while stored := self._stores.block(lambda store: store.read(id)):
-            if changed := self._stores.block(_write(stored, change)):
-                return changed
+        with _changing(self._stores.current(), session) as queued:
+            while stored := queued.runner.block(queued.read()):
+                if changed := queued.runner.block(_write(queued, stored, change)):
+                    return changed
         return None
 
     def merge(self, session: WebSession, patch: dict[str, Any]) -> WebSession | None:
@@ -74,7 +82,7 @@ class WebSessions:
 
     def end(self, session: WebSession) -> bool:
         """Returns whether the session still existed. Either way, no strict cache has it afterwards."""
-        return self._stores.block(lambda store: store.end(_id(session)))
+        return self._stores.block(lambda store: store.end(_id(store, session)))
 
     def of_user(self, user: str) -> list[WebSession]:
         """The sessions of a user, sorted by ID."""
@@ -88,8 +96,8 @@ class WebSessions:
 class AsyncWebSessions:
     """`WebSessions` for asyncio, with the same methods."""
 
-    def __init__(self, client: ClientBase) -> None:
-        self._stores = Stores(client)
+    def __init__(self, client: ClientBase, *, namespace: str | None = None) -> None:
+        self._stores = Stores(client, namespace)
 
     async def create(
         self,
@@ -113,10 +121,10 @@ class AsyncWebSessions:
 
     async def change(self, session: WebSession, change: Callable[[Content], object]) -> WebSession | None:
         """Calls a plain function that changes the current content, and stores the result."""
-        id = _id(session)
-        while stored := await self._stores.wait(lambda store: store.read(id)):
-            if changed := await self._stores.wait(_write(stored, change)):
-                return changed
+        with _changing(self._stores.current(), session) as queued:
+            while stored := await queued.runner.wait(queued.read()):
+                if changed := await queued.runner.wait(_write(queued, stored, change)):
+                    return changed
         return None
 
     async def merge(self, session: WebSession, patch: dict[str, Any]) -> WebSession | None:
@@ -129,7 +137,7 @@ class AsyncWebSessions:
 
     async def end(self, session: WebSession) -> bool:
         """Returns whether the session still existed."""
-        return await self._stores.wait(lambda store: store.end(_id(session)))
+        return await self._stores.wait(lambda store: store.end(_id(store, session)))
 
     async def of_user(self, user: str) -> list[WebSession]:
         """The sessions of a user, sorted by ID."""
@@ -143,10 +151,11 @@ class AsyncWebSessions:
 # These functions check and copy the arguments in the caller's thread, and return the work for the client's loop.
 
 
-def _id(session: WebSession) -> str:
+def _id(store: Store, session: WebSession) -> str | None:
+    """None if the session belongs to another namespace."""
     if not isinstance(session, WebSession):
         raise InvalidArgument(f"pass a WebSession, not {type(session).__name__}. For a token, call `get` first.")
-    return session.id
+    return session.id if session.namespace == store.keys.namespace else None
 
 
 def _create(
@@ -162,29 +171,53 @@ def _create(
 
 
 def _touch(session: WebSession) -> Callable[[Store], Work[None]]:
-    _id(session)
-    return lambda store: store.touches.touch(session.lease, session.idle)
+    async def work(store: Store) -> None:
+        if _id(store, session):
+            await store.touches.touch(session.lease, session.idle)
+
+    return work
 
 
-def _write(stored: Stored, change: Callable[[Content], object]) -> Callable[[Store], Work[WebSession | None]]:
-    content = stored.content()
-    if isinstance(result := change(content), Coroutine):
+@contextlib.contextmanager
+def _changing(store: Store, session: WebSession) -> Iterator[Change]:
+    _leave_outer_change()
+    change = Change(store, _id(store, session))
+    try:
+        yield change
+    finally:
+        change.runner.post(change.leave)
+
+
+def _leave_outer_change() -> None:
+    """A change from within the function of another one must not wait for it."""
+    if outer := _CHANGE.get():
+        outer.runner.post(outer.leave)
+
+
+def _write(change: Change, stored: Stored, function: Callable[[Content], object]) -> Work[WebSession | None]:
+    content, token = stored.content(), _CHANGE.set(change)
+    try:
+        result = function(content)
+    finally:
+        _CHANGE.reset(token)
+    if isinstance(result, Coroutine):
         result.close()
         raise InvalidArgument("`change` must be a plain function, not an async one")
-    valid = web.checked(content)
-    return lambda store: store.write(stored, valid)
+    return change.write(stored, web.checked(content))
 
 
 def _merge(session: WebSession, patch: dict[str, Any]) -> Callable[[Store], Work[WebSession | None]]:
-    id, copy = _id(session), web.checked(Content(data=patch)).data
-    return lambda store: store.update(id, lambda content: web.merge(content.data, copy))
+    _leave_outer_change()
+    copy = web.checked(Content(data=patch)).data
+    return lambda store: update(store, _id(store, session), lambda content: web.merge(content.data, copy))
 
 
 def _rotate(session: WebSession) -> Callable[[Store], Work[tuple[str, WebSession] | None]]:
-    id, token = _id(session), web.new_token()
+    _leave_outer_change()
+    token = web.new_token()
 
     async def work(store: Store) -> tuple[str, WebSession] | None:
-        rotated = await store.update(id, lambda _: None, token)
+        rotated = await update(store, _id(store, session), lambda _: None, token)
         return (token, rotated) if rotated else None
 
     return work

@@ -9,7 +9,7 @@ from tenure.web_sessions import WebSessions
 
 client = tenure.Client(timeout=60)
 settings = config.follow(client, "shop")
-sessions = WebSessions(client)
+sessions = WebSessions(client, namespace="shop")
 sessions.create("parent")
 parent = client.lock("parent", ttl=int(os.environ.get("PARENT_TTL", 600)))
 client.put("parent-pid", str(os.getpid()))

@@ -15,6 +15,7 @@ from .. import _kv as kv
 from .._arguments import Text
 from .._leases.grants import GrantSpec, Leases
 from .._leases.lease import Lease
+from .._net.hedge import PAUSE
 from .._runtime.clock import now
 from .._runtime.limiter import Limiter
 from .._wire import etcd
@@ -42,20 +43,37 @@ class Filler:
 
     async def value_or_mark(self, key: bytes) -> bytes | Mark:
         """With a mark, the caller must compute the value, and then `unmark`."""
-        mirror = self._mirror
         async with self._key_mutexes.setdefault(key, Limiter(1)):
             while True:
-                if not mirror.is_fresh():
-                    await mirror.refresh()
-                if found := mirror.get(key):
-                    return found.value
-                if mirror.has(key):
-                    # If the cluster cannot be reached, the next refresh says so.
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(mirror.cluster.timeout):
-                            await mirror.changed(mirror.revision)
-                elif mark := await self._mark(key):
-                    return mark
+                if self._mirror.is_fresh():
+                    found = await self._try_copy(key)
+                elif self._mirror.is_strict:
+                    found = await self._try_cluster(key)
+                else:
+                    await self._mirror.refresh()
+                    found = await self._try_copy(key)
+                if found is not None:
+                    return found
+
+    async def _try_copy(self, key: bytes) -> bytes | Mark | None:
+        mirror = self._mirror
+        if found := mirror.get(key):
+            return found.value
+        if not mirror.has(key):
+            return await self._mark(key)
+        # If the cluster cannot be reached, the next attempt says so.
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(mirror.cluster.timeout):
+                await mirror.changed(mirror.revision)
+        return None
+
+    async def _try_cluster(self, key: bytes) -> bytes | Mark | None:
+        if not (found := await self._mirror.read_through(key)):
+            return await self._mark(key)
+        if found[0].value != FILLING:
+            return found[0].value
+        await asyncio.sleep(PAUSE)
+        return None
 
     async def _mark(self, key: bytes) -> Mark | None:
         lease = await self._leases.hold(GrantSpec(wire.NewLease(ttl_ms=MARK_TTL_MS, holder="cache", forget=True)))
@@ -89,5 +107,6 @@ class Filler:
         """Waits until the copy has the change, or what prevented it. Returns the revision of the change, or 0."""
         sent_at = now()
         response = await self._mirror.cluster.write(request, with_id=True)
-        await self._mirror.reach(sent_at, response.header)
+        if not self._mirror.lacks_lease():
+            await self._mirror.reach(sent_at, response.header)
         return response.header.revision if response.succeeded else 0

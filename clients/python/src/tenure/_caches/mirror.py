@@ -91,6 +91,9 @@ class Mirror:
             self._strict_lease.until if self._strict_lease else clock.deadline(self.confirmed_at, self.max_age)
         )
 
+    def lacks_lease(self) -> bool:
+        return self.is_strict and not self.is_fresh()
+
     def inside(self, key: Text) -> bytes:
         encoded = arguments.data("a key", key)
         if not encoded.startswith(self.prefix):
@@ -108,6 +111,20 @@ class Mirror:
     def get_prefix(self, prefix: bytes) -> list[KeyValue]:
         found = [kv for kv in self._keys.copy().values() if kv and kv.key.startswith(prefix) and kv.value != FILLING]
         return sorted(found, key=lambda kv: kv.key)
+
+    async def fetch(self, key: bytes, *, prefix: bool = False) -> list[KeyValue]:
+        """Answers a read for which the copy is not fresh."""
+        if self.is_strict:
+            return [kv for kv in await self.read_through(key, prefix=prefix) if kv.value != FILLING]
+        await self.refresh()
+        return self.get_prefix(key) if prefix else list(filter(None, [self.get(key)]))
+
+    async def read_through(self, key: bytes, *, prefix: bool = False) -> list[KeyValue]:
+        """Reads from the cluster. Without a lease, revisions cannot prove that it has the same data as the copy."""
+        if not self._task:
+            await self._opening.result()
+        start, end = arguments.key_range(key, prefix)
+        return list(map(key_value, (await self.cluster.read(etcd.RangeRequest(key=start, range_end=end))).kvs))
 
     async def changed(self, revision: int) -> None:
         """Returns when a key may have changed after the revision."""
@@ -170,7 +187,7 @@ class Mirror:
     async def _run(self) -> None:
         while True:
             began = clock.now()
-            with contextlib.suppress(TenureError):
+            with contextlib.suppress(TenureError, MemoryError):
                 await first(
                     self._follow(), self._keep_fresh(), *([self._strict_lease.keep()] if self._strict_lease else [])
                 )
@@ -178,7 +195,7 @@ class Mirror:
             while True:
                 await asyncio.sleep(began + 5 * PAUSE - clock.now())
                 began = clock.now()
-                with contextlib.suppress(TenureError):
+                with contextlib.suppress(TenureError, MemoryError):
                     await self._load()
                     break
 

@@ -68,7 +68,7 @@ class StrictLease:
     def moved(self, revision: int, *, has_changed: bool) -> None:
         if self._revision:
             self._revision = revision
-            if revision >= self._offer[1]:
+            if revision >= self._offer[1] and self._lease and not self._lease.loss():
                 self.until = max(self.until, self._offer[0])
             if has_changed:
                 self._needs_confirm.set()

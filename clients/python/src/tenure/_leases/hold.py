@@ -15,6 +15,9 @@ from typing import Any
 from .._runtime.clock import now
 from ..errors import Cause, Loss
 
+# Tells a function of `lead` or `locked` to stop. The client keeps its lock while it waits for the function.
+CLOSING = Loss(Cause.RELEASED, "the client was closed")
+
 
 class State(enum.Enum):
     HELD = "held"

@@ -14,7 +14,7 @@ from .. import _arguments as arguments
 from .. import _kv as kv
 from .._arguments import Text
 from .._leases.grants import GrantSpec, Leases
-from .._leases.hold import Hold, State
+from .._leases.hold import CLOSING, Hold, State
 from .._leases.lease import Lease
 from .._leases.table import end_of, list_all
 from .._net.hedge import PAUSE
@@ -36,9 +36,9 @@ from ..errors import (
     TenureError,
     Unavailable,
 )
-from . import queue
 from .claim import Claim, PassedOver, timed_out, timeout_at
 from .local_queue import LocalQueue, LocalQueues
+from .permits import Permits
 from .queue import Request
 
 # How long the end of a client waits for its revokes, and a loss for its cause. Neither is necessary for safety.
@@ -58,7 +58,7 @@ class Acquisition:
     local_queue: LocalQueue
     claim: Claim | None = None
     owns_session: bool = False
-    holder_count: int = 0
+    entries: set["Entry"] = dataclasses.field(default_factory=set)
 
 
 class Entry(Hold):
@@ -71,7 +71,17 @@ class Entry(Hold):
         # Repeats the call that made this entry, with the time that is left of its timeout.
         self.again = again
         self.is_released = False
-        acquisition.holder_count += 1
+        self.on_released: Callable[[Entry], None] | None = None
+        acquisition.entries.add(self)
+
+    @property
+    def is_stopping(self) -> bool:
+        """Whether it counts as lost only because the client is closing. The lock still protects its work."""
+        return self.ended is CLOSING and not self.is_released and not self.claim.loss()
+
+    def _check_can_write(self) -> None:
+        if not self.is_stopping:
+            self.check()
 
     def check(self) -> None:
         if loss := self.loss():
@@ -82,16 +92,16 @@ class Entry(Hold):
         return Entry(self.acquisition, self.claim, lambda _: self.reenter())
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
-        self.check()
+        self._check_can_write()
         return await self.claim.txn(request)
 
     async def proclaim(self, value: Text) -> None:
         put = kv.Put(self.claim.key, arguments.candidate(value), lease=self.claim.lease.id)
-        self.check()
+        self._check_can_write()
         await self.claim.txn(kv.txn([], [put]), with_id=True)
 
     async def choose_next(self, value: Text) -> None:
-        self.check()
+        self._check_can_write()
         await self.claim.choose_next(arguments.candidate(value))
 
 
@@ -117,12 +127,13 @@ class Locks:
         self._leases = leases
         self._cluster = watches.cluster
         self._local_queues = LocalQueues(watches)
+        self._permits = Permits(self._cluster)
         # A program may drop its handle and still hold the lock. The watch of the claim then keeps it, and its local queue.
         self._local_queues_in_use: weakref.WeakKeyDictionary[Claim, LocalQueue] = weakref.WeakKeyDictionary()
 
     async def take(self, session: Lease, request: Request) -> Entry:
         acquisition, claim = await self._acquire(session, request, now() + request.timeout)
-        return Entry(acquisition, claim, lambda left: self.take(session, dataclasses.replace(request, timeout=left)))
+        return Entry(acquisition, claim, lambda left: self.take(session, request.repeated(left)))
 
     async def take_alone(
         self, grant_spec: Callable[[], GrantSpec], request: Request, kind: type[Entry] = Entry
@@ -145,9 +156,7 @@ class Locks:
                 self._leases.give_up([session])
                 raise
         acquisition.owns_session = True
-        return kind(
-            acquisition, claim, lambda left: self.take_alone(grant_spec, dataclasses.replace(request, timeout=left))
-        )
+        return kind(acquisition, claim, lambda left: self.take_alone(grant_spec, request.repeated(left)))
 
     async def _open_session(self, grant_spec: Callable[[], GrantSpec], end: float) -> Lease:
         while True:
@@ -216,11 +225,12 @@ class Locks:
                 await asyncio.sleep(PAUSE)
 
         async def enter() -> None:
+            nonlocal request
             if loss := acquisition.session.loss():
                 raise LockLost(request.title, loss)
             if not acquisition.claim:
-                if request.permits:
-                    await queue.check_permits(self._cluster, request)
+                if request.stores_permits:
+                    request = dataclasses.replace(request, permits=await self._permits.stored(request))
                 lease = (
                     acquisition.session
                     if acquisition.local_queue.take_key()
@@ -231,15 +241,17 @@ class Locks:
                 acquisition.claim = Claim(self._watches, lease, request)
             await acquisition.claim.enter(only_if_free=now() >= end)
 
-        entry_mutex = acquisition.local_queue.entry_mutex
+        gate = acquisition.local_queue.gate
         # A shared request that does not want to wait may still be granted after those before it have entered.
         async with timeout_at(request, end if request.is_exclusive else max(end, now() + self._cluster.timeout)):
-            await entry_mutex.__aenter__()
+            await gate.enter(request.value)
         try:
             await retry(enter)
         finally:
-            entry_mutex.leave()
+            gate.leave(acquisition.claim.free_permits if acquisition.claim else 0)
         if not acquisition.claim:
+            if request.upgrades is not None:
+                raise timed_out(request)
             async with timeout_at(request, end):
                 await acquisition.local_queue.wait_for_key()
                 acquisition.claim = Claim(self._watches, acquisition.session, request)
@@ -280,11 +292,11 @@ class Locks:
         """Raises if the lock was lost before. If no member answers, the deletion goes on in the background."""
         if entry.is_released:
             return
-        acquisition, was_lost = entry.acquisition, entry.loss() is not None
+        acquisition, was_lost = entry.acquisition, entry.loss() is not None and not entry.is_stopping
         entry.is_released = True
         entry.end(Loss(Cause.RELEASED))
-        acquisition.holder_count -= 1
-        is_last = acquisition.holder_count == 0
+        acquisition.entries.remove(entry)
+        is_last = not acquisition.entries
         try:
             if is_last:
                 entry.claim.end(Loss(Cause.RELEASED))
@@ -296,6 +308,8 @@ class Locks:
         finally:
             if is_last and acquisition.owns_session:
                 self._leases.give_up([acquisition.session])
+            if entry.on_released:
+                entry.on_released(entry)
         if loss:
             raise entry.claim.error(loss)
 

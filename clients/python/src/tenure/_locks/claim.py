@@ -52,6 +52,8 @@ async def timeout_at(request: Request, end: float) -> AsyncIterator[None]:
 
 
 def timed_out(request: Request) -> LockTimeout:
+    if request.upgrades is not None:
+        return LockTimeout(f"cannot upgrade {request.title}, because others hold it or wait for it. Release it first.")
     return LockTimeout(f"{request.title} was not free in time. `tenure lock who` shows its holder.")
 
 
@@ -62,12 +64,14 @@ class Claim(Hold):
         self.request = request
         self.key = kv.claim_key(request.name, lease.id)
         self.token = 0
+        # How many permits were left after it has entered.
+        self.free_permits = 0
         # The attempts to create the key.
         self.entries: list[Attempt] = []
         self._watches = watches
         self._cluster = watches.cluster
         self._entering: asyncio.Task[bool] | None = None
-        self._is_first = False
+        self._holds_at_once = False
 
     def error(self, loss: Loss) -> LockLost:
         return LockLost(self.request.title, loss)
@@ -81,14 +85,16 @@ class Claim(Hold):
     async def enter(self, *, only_if_free: bool) -> None:
         """Creates the key. This goes on after a cancellation, so that its outcome is known."""
         self._entering = self._cluster.runner.try_later(self._enter(only_if_free))
-        self._is_first = await outcome(self._entering)
+        self._holds_at_once = await outcome(self._entering)
 
     async def _enter(self, only_if_free: bool) -> bool:
-        """Returns whether the key is known to be the first one."""
+        """Returns whether the claim is known to hold the lock."""
         put = kv.Put(self.key, self.request.value, lease=self.lease.id)
         txn = kv.txn([kv.Compare.create_revision(self.key, "==", 0)], [put], [kv.Get(self.key)])
         txn.success.add(request_range=queue.by_age(self.request.name, "ASCEND", 1))
         name, permits = self.request.name, self.request.permits
+        if self.request.value == queue.SHARED:
+            txn.success.add(request_txn=etcd.TxnRequest(compare=[queue.has_only_readers(name)]))
         if only_if_free:
             # Callers that try again and again would otherwise keep the queue from ever being empty.
             txn.compare[0].key, txn.compare[0].range_end = queue.below(name)
@@ -97,7 +103,9 @@ class Claim(Hold):
             response = await self._send(txn, self.entries)
             if response.succeeded:
                 self.token = response.header.revision
-                return response.responses[1].response_range.kvs[0].key == self.key
+                oldest = response.responses[1].response_range
+                self.free_permits = max(0, permits - oldest.count)
+                return oldest.kvs[0].key == self.key or response.responses[-1].response_txn.succeeded
             if not response.responses[0].response_range.kvs:
                 ahead = [claim for claim in response.responses[1].response_range.kvs if queue.is_in_queue(name, claim)]
                 if queue.blockers(self.request, ahead, permits):
@@ -112,13 +120,17 @@ class Claim(Hold):
     async def wait(self, end: float) -> None:
         """Waits until this claim holds the lock, and then watches it."""
         revision, has_waited = self.token, False
-        while not self._is_first:
+        while not self._holds_at_once:
             keys, revision = await self._blockers()
             if not keys:
                 break
+            if self.request.upgrades is not None:
+                raise timed_out(self.request)
             has_waited, name = True, self.request.name
-            # One range with the number of permits would need permissions for other names, such as `NAME-2`.
-            key_ranges = [queue.below(name), (name, b"")] if self.request.permits else [(keys[0], b""), (self.key, b"")]
+            key_ranges = [queue.below(name)] if self.request.permits else [(keys[0], b""), (self.key, b"")]
+            if self.request.stores_permits:
+                # One range for both would need permissions for other names, such as `NAME-2`.
+                key_ranges.append((name, b""))
             async with timeout_at(self.request, end):
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(REREAD_INTERVAL * random.SystemRandom().uniform(0.8, 1)):
@@ -126,7 +138,7 @@ class Claim(Hold):
         self.bind(self._cluster.runner.spawn(self._watch_key(revision)))
         if has_waited and self.request.permits:
             # Waiters of older versions watch for this write. The permit does not depend on it.
-            touch = kv.Put(self.key, queue.PERMITTED, keep_lease=True)
+            touch = kv.Put(self.key, self.request.value, keep_lease=True)
             self._cluster.runner.try_later(self._if_claim_exists([touch._wire]))
 
     async def _blockers(self) -> tuple[list[bytes], int]:
@@ -137,9 +149,11 @@ class Claim(Hold):
             response = await self._read_ahead(limit)
             keys, *setting = (step.response_range.kvs for step in response.responses)
             ahead = [claim for claim in keys if queue.is_in_queue(request.name, claim)]
+            if request.upgrades:
+                ahead = [claim for claim in ahead if (claim.key, claim.create_revision) not in request.upgrades]
             if ahead or not keys:
                 break
-        number = queue.number(setting[0]) if setting else 0
+        number = queue.number(setting[0]) if setting else request.permits
         if ahead and request.is_exclusive and number > self.token:
             raise PassedOver
         return queue.blockers(request, ahead, number or 1), response.header.revision
@@ -147,7 +161,7 @@ class Claim(Hold):
     async def _read_ahead(self, limit: int) -> etcd.TxnResponse:
         name = self.request.name
         ahead = etcd.RequestOp(request_range=queue.by_age(name, "DESCEND", limit, before=self.token))
-        if self.request.permits:
+        if self.request.stores_permits:
             return await self._if_claim_exists([ahead, kv.Get(name)._wire])
         if self.request.is_exclusive:
             # A user who may only use the keys below the name cannot yield to a successor.

@@ -1,5 +1,5 @@
-"""Orders the callers of one session that want the same lock. They enter the lock's queue in the cluster one at a
-time, in the order of their calls.
+"""Orders the callers of one session that want the same lock. They enter the lock's queue in the cluster in the
+order of their calls, or together if the gate allows that.
 
 Each caller needs its own claim: a key NAME/LEASE in that queue. The first caller uses the lease of the session, and
 each further one gets a child lease. If the cluster grants no child leases, the callers wait for the session's key
@@ -19,6 +19,7 @@ from .._watch import Watches
 from .._wire import leases as wire
 from ..errors import Refused, TenureError
 from .claim import Attempt, Claim, is_open
+from .gate import Gate
 from .queue import Request
 
 # A lost request can create its key for the rest of the session. A client watches this many such keys, and polls for others.
@@ -58,7 +59,7 @@ class LocalQueues:
 
 class LocalQueue:
     def __init__(self, local_queues: LocalQueues) -> None:
-        self.entry_mutex = Limiter(1)
+        self.gate = Gate()
         self.is_key_used = False
         # The callers who hold the lock or wait for it.
         self.contender_count = 0

@@ -3,12 +3,12 @@
 import contextlib
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from .. import _arguments as arguments
 from .. import _kv as kv
 from .._arguments import Text
-from .._net.cluster import TXN, Cluster
+from .._net.cluster import Cluster
 from .._net.watch_stream import KeyRange
 from .._watch import Watches
 from .._wire import etcd
@@ -25,20 +25,41 @@ class Request:
     value: bytes
     permits: int
     timeout: float
+    # Only for an upgrade: the keys and tokens of the caller's own claims. It does not wait for them, or for any others.
+    upgrades: frozenset[tuple[bytes, int]] | None = None
 
     @staticmethod
     def of(
-        name: Text, timeout: float | None, *, value: Text = b"", shared: bool = False, permits: int | None = None
+        name: Text,
+        timeout: float | None,
+        *,
+        value: Text = b"",
+        shared: bool = False,
+        permits: int | None = None,
+        ephemeral: bool = False,
     ) -> "Request":
         if shared and permits is not None:
             raise InvalidArgument("a lock is either shared or has permits. Pass only one of both.")
+        if ephemeral and permits is None:
+            raise InvalidArgument("only a semaphore can be ephemeral. Pass `permits` too.")
         count = 0 if permits is None else arguments.number("permits", permits, 1)
         claim = SHARED if shared else PERMITTED if count else arguments.candidate(value)
+        if ephemeral:
+            claim += b" %d" % count
         return Request(arguments.name(name), claim, count, arguments.timeout(timeout))
+
+    def repeated(self, timeout: float) -> "Request":
+        """The request for a later block, which may be in another thread."""
+        return replace(self, timeout=timeout, upgrades=None)
 
     @property
     def is_exclusive(self) -> bool:
-        return self.value not in (SHARED, PERMITTED)
+        return self.value != SHARED and not self.permits
+
+    @property
+    def stores_permits(self) -> bool:
+        """Whether the key NAME has the number of permits. An ephemeral semaphore has it in each claim."""
+        return self.value == PERMITTED
 
     @property
     def title(self) -> str:
@@ -64,6 +85,11 @@ def by_age(name: bytes, order: str, limit: int, before: int = 1) -> etcd.RangeRe
     )
 
 
+def has_only_readers(name: bytes) -> etcd.Compare:
+    key, end = below(name)
+    return etcd.Compare(key=key, range_end=end, target="VALUE", result="EQUAL", value=SHARED)
+
+
 def key_of_chosen(name: bytes) -> bytes:
     return name + b"\0next"
 
@@ -79,16 +105,6 @@ def blockers(request: Request, ahead: Sequence[etcd.KeyValue], permits: int) -> 
         if request.is_exclusive or claim.value != request.value:
             return [claim.key]
     return [claim.key for claim in ahead[:permits]] if request.permits and len(ahead) >= permits else []
-
-
-async def check_permits(cluster: Cluster, request: Request) -> None:
-    """The first caller stores the number in the key `NAME`, which outlives the holders."""
-    name = request.name
-    txn = kv.txn([kv.Compare.create_revision(name, "==", 0)], [kv.Put(name, str(request.permits))], [kv.Get(name)])
-    response = await cluster.call(TXN, txn, etcd.TxnResponse, cluster.for_leases)
-    if not response.succeeded and (permits := number(response.responses[0].response_range.kvs)) != request.permits:
-        found = f"has {permits} permits" if permits else "is also a key with another value"
-        raise InvalidArgument(f"{request.title} {found}, not {request.permits}. `resize` sets the number.")
 
 
 async def leader(cluster: Cluster, name: bytes) -> tuple[kv.KeyValue | None, int]:

@@ -13,6 +13,7 @@ from .._runtime.log import log
 from .._runtime.runner import Runner, Shared, Work
 from .._wire import etcd, leases
 from ..errors import InvalidArgument, LeaseNotFound, OutcomeUnknown, Refused, Unavailable
+from .endpoint import Endpoint
 from .hedge import PAUSE, HedgedCall, unanswered
 from .hedge_timing import COPY_INTERVAL
 from .member import M, Member
@@ -198,6 +199,10 @@ class Cluster:
                 if member is self.current:
                     self._trust(member)
                 return response
+
+    async def move_to(self, endpoint: Endpoint) -> None:
+        for member in self.members:
+            member.move_to(endpoint)
 
     def close(self) -> None:
         for member in self.members:

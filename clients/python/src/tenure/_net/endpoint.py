@@ -26,12 +26,16 @@ LOOKUP_TIMEOUT = 0.5
 _Address = tuple[int, int, Any]
 
 
+def from_environment() -> str:
+    return os.environ.get("TENURE_ENDPOINTS", "").strip(", ") or DEFAULT
+
+
 def parse(endpoints: str | Sequence[str] | None, tls: Tls | None) -> list["Endpoint"]:
     if not isinstance(tls, Tls | None):
         raise InvalidArgument("tls must be like tenure.Tls(ca='ca.pem')")
     origin = ""
     if endpoints is None:
-        endpoints, origin = os.environ.get("TENURE_ENDPOINTS", "").strip(", ") or DEFAULT, " in TENURE_ENDPOINTS"
+        endpoints, origin = from_environment(), " in TENURE_ENDPOINTS"
     if isinstance(endpoints, str):
         endpoints = [endpoint.strip() for endpoint in endpoints.split(",")]
     if not isinstance(endpoints, Sequence) or not endpoints or not all(isinstance(e, str) for e in endpoints):

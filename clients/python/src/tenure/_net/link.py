@@ -44,6 +44,10 @@ class Link:
             for connection in self._connections:
                 connection.drain()
 
+    def move_to(self, endpoint: Endpoint) -> None:
+        self._endpoint = endpoint
+        self.close()
+
     def close(self) -> None:
         for connection in self._connections:
             connection.close("the client was closed")
@@ -52,6 +56,8 @@ class Link:
         return next((connection for connection in self._connections if connection.has_room), None)
 
     async def _dial(self) -> Connection:
+        endpoint = self._endpoint
+
         async def attempt() -> Connection:
             async with asyncio.timeout(DIAL_INTERVAL * DIAL_COUNT):
                 return await self._endpoint.connect()
@@ -60,6 +66,8 @@ class Link:
             connection = await fastest([attempt] * DIAL_COUNT, DIAL_INTERVAL, stops_at_error=True)
         except OSError as error:
             raise NotSent(f"{self._endpoint.text}: cannot connect: {str(error) or 'no answer'}") from None
+        if endpoint is not self._endpoint:
+            connection.close("the endpoint was replaced")
         self._connections = [connection, *(other for other in self._connections if not other.is_closed)]
         self._dialled_at = now()
         return connection

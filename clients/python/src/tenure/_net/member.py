@@ -38,6 +38,13 @@ class Member:
         self._metadata: Headers | None = None if login else ()
         self._logging_in = Shared(runner, self._log_in)
 
+    def move_to(self, endpoint: Endpoint) -> None:
+        self.endpoint = endpoint.text
+        self.counted_at = -math.inf
+        self._metadata = None if self._login else ()
+        self.calls.move_to(endpoint)
+        self.renewals.move_to(endpoint)
+
     async def prepare(self, link: Link) -> tuple[Connection, Headers]:
         """Logs in and connects, if necessary."""
         metadata = await self._logging_in.result() if self._metadata is None else self._metadata

@@ -12,7 +12,7 @@ from .. import _kv as kv
 from .._core import Core
 from .._net.cluster import TXN
 from .._runtime.clock import now
-from .._runtime.log import log
+from .._runtime.log import log, warn_once
 from .._runtime.runner import first
 from .._watch import Watch
 from .._wire import etcd
@@ -100,6 +100,8 @@ def _as_type(name: str, value: Any, kind: type) -> Any:
         with contextlib.suppress(ValueError):
             value = documents.decode(value)
     if type(value) is kind or (type(value), kind) == (int, float):
+        if kind is float and float(value) != value:
+            warn_once("the value of %s is rounded, because a float cannot hold it", name)
         return kind(value)
     raise ConfigError(f"the value of {name} has the type {found.__name__}, not {kind.__name__}")
 

@@ -107,8 +107,8 @@ class Feed(Generic[T]):
             try:
                 await self._watches.connect()
                 await self._follow()
-            except TenureError as error:
-                await self._fail(error)
+            except Exception as error:
+                await self._fail(error if isinstance(error, TenureError) else TenureError(f"cannot read it: {error!r}"))
                 await asyncio.sleep(_RETRY_PAUSE)
 
     async def _fail(self, error: TenureError) -> None:

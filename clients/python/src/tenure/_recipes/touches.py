@@ -30,11 +30,11 @@ class Touches:
     async def touch(self, lease: int, idle: float) -> None:
         if self._known.get(lease, 0) - now() < idle * _URGENT_PART:
             await self.renew(lease, idle)
-        elif idle in self._touched:
-            self._touched[idle].add(lease)
-        else:
-            self._touched[idle] = {lease}
-            self._core.runner.spawn(self._renew_later(idle))
+        elif lease not in self._touched.get(idle, ()):
+            if idle not in self._touched:
+                self._core.runner.spawn(self._renew_later(idle))
+            self._touched.setdefault(idle, set()).add(lease)
+            self._core.pending_touches[lease] += 1
 
     async def renew(self, lease: int, idle: float, *, sets_ttl: bool = False) -> None:
         sent_at = now()
@@ -53,6 +53,11 @@ class Touches:
         leases, end = list(self._touched.pop(idle)), now() + idle
         for at in range(0, len(leases), _CONCURRENT_MAX):
             await asyncio.gather(*(self._insist(lease, idle, end) for lease in leases[at : at + _CONCURRENT_MAX]))
+        pending = self._core.pending_touches
+        for lease in leases:
+            pending[lease] -= 1
+            if not pending[lease]:
+                del pending[lease]
 
     async def _insist(self, lease: int, idle: float, end: float) -> None:
         while now() < end:

@@ -9,10 +9,10 @@ from typing import Any
 
 from .. import _arguments as arguments
 from .._kv import KeyValue
+from .._runtime.log import warn_once
 from ..errors import InvalidArgument, TenureError
 from . import documents
 
-SESSIONS = "/sessions/"
 IDLE = 30 * 60
 # The shortest idle timeout and lifetime.
 SECONDS_MIN = 1
@@ -23,6 +23,7 @@ _BYTES_MAX = 64 * 1024
 _USER_BYTES_MAX = 256
 # 128 bits in base64. The last character has only two of them.
 _TOKEN = re.compile(r"[A-Za-z0-9_-]{21}[AQgw]")
+_NAMESPACE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 
 class DamagedSession(TenureError):
@@ -52,6 +53,7 @@ class WebSession:
     data: dict[str, Any] = field(repr=False)
     idle: float
     lease: int
+    namespace: str | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True)
@@ -78,13 +80,6 @@ def id_of(token: str) -> str | None:
     return hashlib.sha256(token.encode()).hexdigest()[:32] if _TOKEN.fullmatch(token) else None
 
 
-def index(user: str) -> str:
-    """The prefix of a user's sessions. Without the escapes, `a` would have the sessions of `a/b` too."""
-    if not isinstance(user, str):
-        raise InvalidArgument(f"a user must be a str, not {type(user).__name__}")
-    return f"/sessions-by-user/{user.replace('%', '%25').replace('/', '%2F')}/"
-
-
 def checked(content: Content) -> Content:
     """A valid copy that has only built-in types, so that the client's loop can use it."""
     if not isinstance(content.user, str) or not isinstance(content.data, dict):
@@ -95,6 +90,9 @@ def checked(content: Content) -> Content:
     if len(encoded) > _BYTES_MAX:
         raise InvalidArgument(f"the session has {len(encoded)} bytes, and the limit is {_BYTES_MAX}")
     copy = documents.decode(encoded)
+    for name, value in content.data.items():
+        if name not in copy["data"] or copy["data"][name] != value:
+            warn_once("JSON changes the session's entry %s: tuples become lists, and keys become strings", repr(name))
     return Content(copy["user"], copy["data"], copy["idle_ms"] / 1000)
 
 
@@ -103,25 +101,45 @@ def _document(content: Content) -> dict[str, Any]:
     return {"user": content.user, "idle_ms": idle_ms, "data": content.data}
 
 
-def entries(id: str, content: Content, notes: Any = None) -> dict[str, bytes]:
-    """The keys of a session, with their values."""
-    document = _document(content) | ({} if notes is None else {"tower": notes})
-    listed = {index(content.user) + id: b""} if content.user else {}
-    return {SESSIONS + id: documents.encode("the session", document, sorts=False), **listed}
+class Keys:
+    """The keys of the sessions in one namespace, or of those without one."""
 
+    def __init__(self, namespace: str | None) -> None:
+        if namespace is not None and not (isinstance(namespace, str) and _NAMESPACE.fullmatch(namespace)):
+            raise InvalidArgument(
+                f"a namespace has 1 to 64 characters of A-Za-z0-9._-, and starts with a letter or digit: {namespace!r}"
+            )
+        self.namespace = namespace
+        self._root = "" if namespace is None else "/web-sessions/" + namespace
+        self.sessions = f"{self._root}/sessions/"
 
-def parse(id: str, kv: KeyValue) -> Stored:
-    try:
-        if not kv.lease:
-            raise ValueError("it has no lease")
-        document = documents.decode_object(kv.value)
-        for name, kind in ("user", str), ("idle_ms", int), ("data", dict):
-            if type(document.get(name)) is not kind:
-                raise ValueError(f"`{name}` is missing or has a wrong type")
-    except ValueError as error:
-        raise DamagedSession(f"the key {SESSIONS}{id} is not a web session: {error}") from None
-    session = WebSession(id, document["user"], document["data"], document["idle_ms"] / 1000, kv.lease)
-    return Stored(session, kv.mod_revision, document.get("tower"))
+    def index(self, user: str) -> str:
+        """The prefix of a user's sessions. Without the escapes, `a` would have the sessions of `a/b` too."""
+        if not isinstance(user, str):
+            raise InvalidArgument(f"a user must be a str, not {type(user).__name__}")
+        return f"{self._root}/sessions-by-user/{user.replace('%', '%25').replace('/', '%2F')}/"
+
+    def entries(self, id: str, content: Content, notes: Any = None) -> dict[str, bytes]:
+        """The keys of a session, with their values."""
+        document = _document(content) | ({} if notes is None else {"tower": notes})
+        listed = {self.index(content.user) + id: b""} if content.user else {}
+        return {self.sessions + id: documents.encode("the session", document, sorts=False), **listed}
+
+    def parse(self, id: str, kv: KeyValue) -> Stored:
+        try:
+            if not kv.lease:
+                raise ValueError("it has no lease")
+            document = documents.decode_object(kv.value)
+            for name, kind in ("user", str), ("idle_ms", int), ("data", dict):
+                if type(document.get(name)) is not kind:
+                    raise ValueError(f"`{name}` is missing or has a wrong type")
+        except ValueError as error:
+            raise DamagedSession(f"the key {self.sessions}{id} is not a web session: {error}") from None
+        content = Content(document["user"], document["data"], document["idle_ms"] / 1000)
+        return Stored(self.session(id, content, kv.lease), kv.mod_revision, document.get("tower"))
+
+    def session(self, id: str, content: Content, lease: int) -> WebSession:
+        return WebSession(id, content.user, content.data, content.idle, lease, self.namespace)
 
 
 def merge(data: dict[str, Any], patch: dict[str, Any]) -> None:

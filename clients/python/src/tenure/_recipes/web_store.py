@@ -19,7 +19,7 @@ from ..errors import LeaseNotFound, PermissionDenied, TenureError
 from . import web_format as web
 from .names import check_client
 from .touches import Touches
-from .web_format import SESSIONS, Content, Stored, WebSession
+from .web_format import Content, Keys, Stored, WebSession
 
 T = TypeVar("T")
 
@@ -27,6 +27,8 @@ T = TypeVar("T")
 _READS_PER_TXN = 100
 # The shortest lifetime that the server accepts.
 _LIFETIME_MIN_MS = 100
+
+NO_NAMESPACE = "web sessions have no namespace, so all such applications on the cluster share their logins. Set %s."
 
 
 def lifetime_ms(lifetime: float | None) -> int:
@@ -36,20 +38,21 @@ def lifetime_ms(lifetime: float | None) -> int:
 class Store:
     """All arguments of the type `Content` must come from `checked`."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: Core, keys: Keys) -> None:
+        self.keys = keys
         self.core = core
         self.touches = Touches(core)
 
     async def create(self, token: str, content: Content, lifetime_ms: int) -> WebSession:
         id = web.id_of(token)
         assert id is not None
-        lease = await self._grant(content.idle, lifetime_ms, web.entries(id, content))
-        return WebSession(id, content.user, content.data, content.idle, lease)
+        lease = await self._grant(content.idle, lifetime_ms, self.keys.entries(id, content))
+        return self.keys.session(id, content, lease)
 
     async def read(self, id: str | None) -> Stored | None:
         if id is None:
             return None
-        return next((web.parse(id, found) for found in await self._get(SESSIONS + id)), None)
+        return next((self.keys.parse(id, found) for found in await self._get(self.keys.sessions + id)), None)
 
     async def read_intact(self, id: str | None) -> Stored | None:
         """Treats a damaged session as missing, so that its visitor can sign in again."""
@@ -59,38 +62,29 @@ class Store:
             log(logging.WARNING, "%s", error)
             return None
 
-    async def update(self, id: str, change: Callable[[Content], None], token: str | None = None) -> WebSession | None:
-        """Repeats a change until no other write comes between. `change` runs in the loop, so it must be our own code.
-
-        The session gets the token, if there is one. Returns None if the session has ended.
-        """
-        while stored := await self.read(id):
-            content = stored.content()
-            change(content)
-            if session := await self.write(stored, web.checked(content), web.id_of(token) if token else None):
-                return session
-        return None
-
-    async def write(self, stored: Stored, content: Content, new_id: str | None = None) -> WebSession | None:
-        """Returns None if the session is not as it was read."""
+    async def write(self, stored: Stored, content: Content, new_id: str | None = None) -> Stored | None:
+        """Returns None if the session is not as it was read, and `stored` itself if there is nothing to write."""
         old, id = stored.session, new_id or stored.session.id
-        before, after = web.entries(old.id, stored.content(), stored.notes), web.entries(id, content, stored.notes)
+        before = self.keys.entries(old.id, stored.content(), stored.notes)
+        after = self.keys.entries(id, content, stored.notes)
         if before == after:
-            return old
+            return stored
         lease = await self._lease_for(old, content.idle)
         moves = lease != old.lease
         steps: list[kv.Operation] = [kv.Delete(key) for key in before.keys() - after.keys()]
         steps += (kv.Put(key, value, lease=lease) for key, value in after.items() if moves or before.get(key) != value)
-        is_unchanged = kv.Compare.mod_revision(SESSIONS + old.id, "==", stored.revision)
+        is_unchanged = kv.Compare.mod_revision(self.keys.sessions + old.id, "==", stored.revision)
         try:
-            succeeded = (await self.core.write(kv.txn([is_unchanged], steps))).succeeded
+            result = await self.core.write(kv.txn([is_unchanged], steps))
         except LeaseNotFound:
             return None
         if moves:
             # This lease has no keys, so it may as well expire.
             with contextlib.suppress(TenureError):
-                await self.core.revoke_unheld([old.lease if succeeded else lease], "")
-        return WebSession(id, content.user, content.data, content.idle, lease) if succeeded else None
+                await self.core.revoke_unheld([old.lease if result.succeeded else lease], "")
+        return (
+            Stored(self.keys.session(id, content, lease), result.revision, stored.notes) if result.succeeded else None
+        )
 
     async def _lease_for(self, old: WebSession, idle: float) -> int:
         """The server never shortens the remaining time of a lease, so a shorter idle timeout needs a new one."""
@@ -120,21 +114,21 @@ class Store:
         return lease
 
     async def of_user(self, user: str) -> list[WebSession]:
-        prefix = web.index(user)
+        prefix = self.keys.index(user)
         ids = [entry.key.rpartition(b"/")[2].decode(errors="replace") for entry in await self._get(prefix, prefix=True)]
         sessions: list[WebSession] = []
         for at in range(0, len(ids), _READS_PER_TXN):
             batch = ids[at : at + _READS_PER_TXN]
-            reads = (await self.core.txn(kv.txn([], [kv.Get(SESSIONS + id) for id in batch]))).reads
+            reads = (await self.core.txn(kv.txn([], [kv.Get(self.keys.sessions + id) for id in batch]))).reads
             # A session may have ended since the index was read.
-            sessions += (web.parse(id, found[0]).session for id, found in zip(batch, reads, strict=True) if found)
+            sessions += (self.keys.parse(id, found[0]).session for id, found in zip(batch, reads, strict=True) if found)
         return sessions
 
     async def end(self, id: str | None) -> bool:
-        return id is not None and await self._end(SESSIONS + id, prefix=False) > 0
+        return id is not None and await self._end(self.keys.sessions + id, prefix=False) > 0
 
     async def end_all(self, user: str) -> int:
-        return await self._end(web.index(user), prefix=True)
+        return await self._end(self.keys.index(user), prefix=True)
 
     async def _end(self, key: str, *, prefix: bool) -> int:
         left = [found for found in await self._get(key, prefix=prefix) if found.lease]
@@ -146,7 +140,7 @@ class Store:
         # Another request may have ended a session that a strict cache still has. Only the response to a write waits
         # for the caches. This one changes nothing. A user who may not send it cannot end any session.
         with contextlib.suppress(PermissionDenied):
-            await self.core.write(kv.txn([], [kv.Delete(SESSIONS)]))
+            await self.core.write(kv.txn([], [kv.Delete(self.keys.sessions)]))
         return len(keys)
 
     async def _get(self, key: str, *, prefix: bool = False) -> list[kv.KeyValue]:
@@ -156,18 +150,22 @@ class Store:
 class Stores:
     """Runs work on the store of the current process. It may be created before a fork."""
 
-    def __init__(self, client: ClientBase) -> None:
+    def __init__(self, client: ClientBase, namespace: str | None, setting: str | None = "`namespace`") -> None:
+        """Without a namespace, it warns and names the `setting`. With None, the caller does that."""
+        self._keys = Keys(namespace)
         self._client = check_client(client)
         self._stores: dict[Core, Store] = {}
+        if namespace is None and setting:
+            log(logging.WARNING, NO_NAMESPACE, setting)
 
-    def _current(self) -> Store:
+    def current(self) -> Store:
         core = self._client._core
-        return self._stores.get(core) or self._stores.setdefault(core, Store(core))
+        return self._stores.get(core) or self._stores.setdefault(core, Store(core, self._keys))
 
     def block(self, work: Callable[[Store], Work[T]]) -> T:
-        store = self._current()
+        store = self.current()
         return store.core.runner.block(work(store))
 
     async def wait(self, work: Callable[[Store], Work[T]]) -> T:
-        store = self._current()
+        store = self.current()
         return await store.core.runner.wait(work(store))

@@ -54,11 +54,16 @@ def launcher() -> Callable[[Action], None]:
     return start_thread
 
 
+def is_in_hub() -> bool:
+    """A signal handler can run in gevent's hub, which must not switch to other greenlets."""
+    gevent = _gevent()
+    return bool(gevent) and gevent.getcurrent() is gevent.get_hub()
+
+
 def doorbell() -> tuple[Action, Action]:
     """Two functions. The first waits until any thread has called the second. Other greenlets run meanwhile."""
     gevent = _gevent()
-    # A signal handler can run in the hub, which must not switch.
-    if not gevent or gevent.getcurrent() is gevent.get_hub():
+    if not gevent or is_in_hub():
         lock = _allocate_lock()
         lock.acquire()
         return lock.acquire, lock.release

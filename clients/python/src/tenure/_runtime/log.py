@@ -5,6 +5,7 @@ The loop never calls a handler. One that blocks, or whose lock an interrupted th
 
 import asyncio
 import contextlib
+import functools
 import logging
 import weakref
 from collections import deque
@@ -39,6 +40,12 @@ def log(level: int, message: str, *arguments: object) -> None:
         _BACKLOGS[loop].append((level, message, arguments))
 
 
+@functools.lru_cache(maxsize=1000)
+def warn_once(message: str, *arguments: str) -> None:
+    """For mistakes that a program repeats with each request."""
+    log(logging.WARNING, message, *arguments)
+
+
 def _launch(loop: Loop) -> None:
     """One writer runs at a time, so that the records stay in order."""
     backlog = _BACKLOGS[loop]
@@ -58,4 +65,4 @@ def _launch(loop: Loop) -> None:
         else:
             del _BACKLOGS[loop]
 
-    loop.call_soon(loop.launch, write)
+    loop.call_soon(loop.insist, loop.launch, write)

@@ -3,12 +3,14 @@
 import asyncio
 import selectors
 import sys
+from collections.abc import Callable
 
 from . import host
 from .clock import now
 
 # The timeouts of the system stand still while the machine is suspended. So the loop looks at the clock this often.
 CHECK_INTERVAL = 1.0
+_LAUNCH_PAUSE = 0.1
 
 # A forked process would share an epoll instance with its parent.
 if sys.platform == "win32":
@@ -34,3 +36,10 @@ class Loop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         """freezegun stops the usual clock."""
         return now()
+
+    def insist(self, launch: Callable[[host.Action], object], action: host.Action) -> None:
+        """Launches an action, and tries again while the process cannot start another thread."""
+        try:
+            launch(action)
+        except RuntimeError:
+            self.call_later(_LAUNCH_PAUSE, self.insist, launch, action)

@@ -6,6 +6,7 @@ The loop shares no lock with the program. A signal handler can make a call at an
 import asyncio
 import contextlib
 import contextvars
+import logging
 import math
 import os
 from collections.abc import Callable, Coroutine
@@ -13,6 +14,7 @@ from typing import Any, Generic, TypeVar
 
 from ..errors import Closed, Forked, TenureError
 from . import host
+from .log import log
 from .loop import Loop
 
 T = TypeVar("T")
@@ -20,13 +22,22 @@ H = TypeVar("H")
 Work = Coroutine[Any, Any, T]
 Undo = Callable[[T], Work[object]]
 
+# After a failure, a task may never be resumed. The loop then ends without it.
+_FAILURE_TIMEOUT = 1.0
+
 
 class Runner:
     """Runs all work of a client in one thread, so that renewals go on while the program's threads are blocked."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_failure: Callable[[str], None], cleanup: host.Action) -> None:
+        """The loop calls `on_failure` if work has died that the client depends on, and `cleanup` before it ends."""
         host.check_supported()
         self.loop = Loop()
+        self.loop.set_exception_handler(self._handle_exception)
+        self.failure = ""
+        self._on_failure = on_failure
+        self._cleanup = cleanup
+        self._is_stopping = False
         self._pid = os.getpid()
         self._tasks: set[asyncio.Task[Any]] = set()
         # Wakes each caller that waits. Whoever removes an entry calls it.
@@ -41,12 +52,35 @@ class Runner:
     def _run(self) -> None:
         self._thread_id = host.thread_id()
         try:
-            self.loop.run_forever()
+            try:
+                self.loop.run_forever()
+            except BaseException as error:
+                self._fail(error)
+                self.loop.run_forever()
             self.loop.close()
         finally:
             self._thread_id, self._is_open, self.has_ended = 0, False, True
             for wake in list(self._waiting):
                 self._wake(wake)
+
+    def _handle_exception(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        if "handle" in context and isinstance(error := context.get("exception"), MemoryError):
+            self._fail(error)
+        else:
+            loop.default_exception_handler(context)
+
+    def _fail(self, error: BaseException) -> None:
+        """Ends the client without releasing anything, because its holders may still be working."""
+        try:
+            self.loop.call_later(_FAILURE_TIMEOUT, self.loop.stop)
+            if not self._is_finishing:
+                self.failure = f"the client has failed with {error!r}"
+                self._refuse_work()
+                self._on_failure(self.failure)
+                self.try_later(self._finish())
+                log(logging.ERROR, "%s. Its leases will expire. Open a new one.", self.failure)
+        except MemoryError:
+            self.loop.stop()
 
     @property
     def is_forked(self) -> bool:
@@ -65,19 +99,29 @@ class Runner:
         if self.is_forked:
             raise Forked("this object belongs to the parent of this forked process. Get a new one from the client.")
         if not self._is_open:
-            raise closed()
+            raise Closed(f"{self.failure}. Open a new one.") if self.failure else closed()
 
     def spawn(self, work: Work[T]) -> asyncio.Task[T]:
-        """Starts a task from within the loop. It ends with the client at the latest."""
-        task = self.loop.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+        """Starts a task from within the loop. It ends with the client at the latest. If it dies, the client fails."""
+        return self._create_task(work, Exception)
 
     def try_later(self, work: Work[T]) -> asyncio.Task[T]:
-        """Like `spawn`, for work whose error may interest nobody."""
-        task = self.spawn(work)
-        task.add_done_callback(ignore)
+        """Like `spawn`, for work whose error may interest nobody. Only a lack of memory makes the client fail."""
+        return self._create_task(work, MemoryError)
+
+    def _create_task(self, work: Work[T], *fatal: type[Exception]) -> asyncio.Task[T]:
+        def end(task: asyncio.Task[T]) -> None:
+            self._tasks.discard(task)
+            if (
+                not task.cancelled()
+                and isinstance(error := task.exception(), fatal)
+                and not isinstance(error, TenureError)
+            ):
+                self._fail(error)
+
+        task = self.loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(end)
         return task
 
     def post(self, function: Callable[..., object], *arguments: object) -> None:
@@ -174,32 +218,43 @@ class Runner:
             return
         wake()
 
-    def stop(self, last: Callable[[], Work[None]], cleanup: host.Action) -> None:
-        """Refuses new work, runs `last`, cancels all other work, calls `cleanup`, and ends the thread."""
+    def stop(self, drain: Callable[[], Work[None]], last: Callable[[], Work[None]]) -> None:
+        """Runs `drain`, refuses new work, runs `last`, cancels all other work, and ends the thread."""
 
-        def finish() -> None:
+        async def run() -> None:
+            await drain()
             if not self._is_finishing:
-                self._is_finishing = True
-                self.spawn(self._finish(last, cleanup))
+                self._refuse_work()
+                try:
+                    await last()
+                finally:
+                    await self._finish()
 
-        self._is_open = False
-        self.post(finish)
+        def start() -> None:
+            if not self._is_stopping and not self._is_finishing:
+                self._is_stopping = True
+                self.spawn(run())
+
+        self.post(start)
         if not self.is_inside:
             wait, wake = host.doorbell()
             self._wake_at_end(wake)
             wait()
 
-    async def _finish(self, last: Callable[[], Work[None]], cleanup: host.Action) -> None:
-        try:
-            await last()
-        finally:
-            while others := asyncio.all_tasks() - {asyncio.current_task()}:
-                for task in others:
-                    task.cancel()
-                await asyncio.wait(others)
-            cleanup()
-            # Transports close their sockets in the next turn.
-            self.loop.call_soon(self.loop.call_soon, self.loop.stop)
+    def _refuse_work(self) -> None:
+        self._is_open = False
+        self._is_finishing = True
+
+    async def _finish(self) -> None:
+        # The tasks that report losses get their turn first.
+        await asyncio.sleep(0)
+        while others := asyncio.all_tasks() - {asyncio.current_task()}:
+            for task in others:
+                task.cancel()
+            await asyncio.wait(others)
+        self._cleanup()
+        # Transports close their sockets in the next turn.
+        self.loop.call_soon(self.loop.call_soon, self.loop.stop)
 
 
 class _Job(Generic[T]):
@@ -212,14 +267,14 @@ class _Job(Generic[T]):
         self._task: asyncio.Task[T] | None = None
 
     def start(self, wake: host.Action) -> None:
-        self._task = self._runner.try_later(self.work)
+        self._task = self._runner._create_task(self.work)
         self._task.add_done_callback(lambda _: wake())
 
     def result(self) -> T:
         if self._task is None:
             self.work.close()
-        if self._task is None or self._task.cancelled():
-            raise Closed("the client was closed during the call")
+        if self._task is None or not self._task.done() or self._task.cancelled():
+            raise Closed(self._runner.failure or "the client was closed during the call")
         return self._task.result()
 
     def abandon(self) -> None:

@@ -1,0 +1,172 @@
+"""The wrappers that `locked` puts around functions, coroutines and generators, for both clients."""
+
+import contextlib
+import functools
+import inspect
+import sys
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Coroutine, Generator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from typing import Any, ParamSpec, Protocol, TypeVar, overload
+
+from . import _arguments as arguments
+from ._arguments import Text
+from ._handles import LockBase
+from ._runtime.log import warn_once
+from .errors import InvalidArgument
+
+_T = TypeVar("_T")
+_P = ParamSpec("_P")
+_G = TypeVar("_G", bound=AsyncIterable[Any])
+
+_Function = Callable[..., Any]
+_Name = Text | Callable[..., Text]
+# These take the lock with a name. The second returns an `aio.Opening`.
+_Take = Callable[[Text], AbstractContextManager[LockBase, None]]
+_TakeAsync = Callable[[Text], Any]
+
+
+class AsyncDecorator(Protocol):
+    @overload
+    def __call__(self, function: Callable[_P, Awaitable[_T]], /) -> Callable[_P, Coroutine[Any, Any, _T]]: ...
+    @overload
+    def __call__(self, function: Callable[_P, _G], /) -> Callable[_P, _G]: ...
+
+
+def for_threads(name: _Name, take: _Take, take_async: _TakeAsync, function: _Function) -> _Function:
+    arguments.function(function)
+    if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+        raise InvalidArgument(f"{function!r} must not be async. Async functions need tenure.aio.Client.")
+    wrapper = _generator(name, take, function) if _yields(function) else _plain(name, take, take_async, function)
+    return functools.wraps(function)(wrapper)
+
+
+def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
+    if inspect.isasyncgenfunction(function):
+        return functools.wraps(function)(_async_generator(name, take, function))
+    if inspect.iscoroutinefunction(function):
+        return functools.wraps(function)(_coroutine(name, take, function))
+    raise InvalidArgument(f"{function!r} must be an async function. Others need tenure.Client.")
+
+
+def _plain(name: _Name, take: _Take, take_async: _TakeAsync, function: _Function) -> _Function:
+    # Another decorator can hide that the whole body runs later.
+    wraps_generator = _yields(inspect.unwrap(function))
+
+    def call(*positional: Any, **named: Any) -> Any:
+        chosen = _choose(name, positional, named)
+        with take(chosen) as lock, lock._running():
+            result = function(*positional, **named)
+        if inspect.iscoroutine(result):
+            return _coroutine(chosen, take_async, lambda: result)()
+        if wraps_generator and inspect.isgenerator(result):
+            return _generator(chosen, take, lambda: result)()
+        if wraps_generator and inspect.isasyncgen(result):
+            return _async_generator(chosen, take_async, lambda: result)()
+        if _is_deferred(result) or (
+            wraps_generator and isinstance(result, AbstractContextManager | AbstractAsyncContextManager)
+        ):
+            _warn_uncovered(function)
+        return result
+
+    return call
+
+
+def _coroutine(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
+    async def call(*positional: Any, **named: Any) -> Any:
+        async with take(_choose(name, positional, named)) as lock:
+            with lock._running():
+                result = await function(*positional, **named)
+        if _is_deferred(result):
+            _warn_uncovered(function)
+        return result
+
+    return call
+
+
+def _generator(name: _Name, take: _Take, function: _Function) -> _Function:
+    def call(*positional: Any, **named: Any) -> Generator[Any, Any, Any]:
+        with take(_choose(name, positional, named)) as lock:
+            inner = function(*positional, **named)
+            step, value = inner.send, None
+            try:
+                while True:
+                    lock.check()
+                    try:
+                        with lock._running():
+                            item = step(value)
+                    except StopIteration as end:
+                        return end.value
+                    try:
+                        step, value = inner.send, (yield item)
+                    except GeneratorExit:
+                        raise
+                    except BaseException as error:
+                        if lock.loss:
+                            raise
+                        step, value = inner.throw, error
+            finally:
+                with lock._running():
+                    inner.close()
+
+    return call
+
+
+def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
+    async def call(*positional: Any, **named: Any) -> AsyncGenerator[Any, Any]:
+        lock = await take(_choose(name, positional, named))
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_exit(lock)
+            inner = function(*positional, **named)
+            step, value = functools.partial(_first_step, inner), None
+            try:
+                while True:
+                    try:
+                        # A loss cancels the task in this block. Between the steps, that task runs the consumer's code.
+                        async with lock.reenter():
+                            with lock._running():
+                                item = await step(value)
+                    except StopAsyncIteration:
+                        return
+                    try:
+                        step, value = inner.asend, (yield item)
+                    except GeneratorExit:
+                        raise
+                    except BaseException as error:
+                        if lock.loss:
+                            raise
+                        step, value = inner.athrow, error
+            finally:
+                with lock._running():
+                    await inner.aclose()
+
+    return call
+
+
+def _first_step(inner: AsyncGenerator[Any, Any], value: object) -> Awaitable[Any]:
+    """Hides the generator from the event loop. At its end, the loop would close it at the same time as its wrapper does."""
+    hooks = sys.get_asyncgen_hooks()
+    try:
+        sys.set_asyncgen_hooks(None, lambda _: None)
+        return inner.asend(value)
+    finally:
+        sys.set_asyncgen_hooks(*hooks)
+
+
+def _choose(name: _Name, positional: tuple[Any, ...], named: dict[str, Any]) -> Text:
+    return name(*positional, **named) if callable(name) else name
+
+
+def _yields(function: _Function) -> bool:
+    return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
+
+
+def _is_deferred(result: object) -> bool:
+    return inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result)
+
+
+def _warn_uncovered(function: _Function) -> None:
+    """The result may only deliver finished data. With a lock around it, a consumer that takes this lock would deadlock."""
+    warn_once(
+        "%s returns work that runs after its lock is released. Put `locked` directly on a function that yields or awaits.",
+        getattr(function, "__qualname__", type(function).__name__),
+    )
