@@ -1,6 +1,5 @@
 package io.tenure.spring.session;
 
-import io.tenure.Tenure;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
