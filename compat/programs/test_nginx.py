@@ -48,6 +48,12 @@ def test_only_visitors_with_a_session_pass(tenure, visit):
         assert visit(wrong).status_code == 401
 
 
+def test_a_session_of_another_application_does_not_pass(tenure, visit):
+    for route in ("sessions", "namespaces/wiki/sessions"):
+        created = requests.post(f"http://127.0.0.1:{tenure.agent.port}/api/v1/{route}", json={"user": "alice"}, timeout=DEADLINE_SECONDS)
+        assert visit(created.json()["token"]).status_code == 401
+
+
 def test_the_site_gets_the_name_from_the_session(tenure, visit):
     assert unquote(visit(log_in(tenure.agent, "Zoë 100%")).text) == "Zoë 100%"
     assert visit(log_in(tenure.agent), headers={"Tenure-User": "root"}).text == "alice"

@@ -82,6 +82,27 @@ test('one session ends, and then all sessions of its user', async (t) => {
   await see(page, 'This user has no session.');
 });
 
+test('sessions are found and ended in one namespace', async (t) => {
+  const create = async (...options) => (await cluster.json('session', 'create', 'dora', ...options)).id;
+  const count = async (namespace) => (await cluster.json('session', 'ls', 'dora', '--namespace', namespace)).length;
+  const [plain, first] = await Promise.all([create(), ...['wiki', 'wiki', 'payroll'].map((name) => create('--namespace', name))]);
+  const page = await open(t, agent, 'search?q=dor');
+  await see(page, 'Sessions in payroll');
+  await go(page, 'sessions?namespace=..&user=dora');
+  await see(page, 'This is not the name of a namespace.');
+  await go(page, 'sessions');
+  await see(page, 'Without a namespace');
+  await page.getByRole('link', { name: 'wiki' }).click();
+  await see(page, 'Sessions in wiki');
+  await page.getByRole('link', { name: 'dora' }).click();
+  await press(page, `End ${first}`);
+  await submit(page);
+  assert.equal(await count('wiki'), 1);
+  await press(page, 'End all');
+  await submit(page);
+  assert.deepEqual([await count('wiki'), await count('payroll'), await sessions('dora')], [0, 1, [plain]]);
+});
+
 test('no sample command has the name of a real job, service or user', async (t) => {
   cluster.spawn('cron', 'run', 'yearly', '--every', '0 3 1 1 *', '--', 'true');
   const page = await open(t, agent, 'job?name=yearly');

@@ -14,6 +14,7 @@ use tenure_agent::{
     web_session::{Content, Token, WebSession, WebSessions},
 };
 use tenure_client::Client;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::web::{self, Refusal};
 
@@ -22,14 +23,19 @@ struct Gateway {
     orders: Follower,
 }
 
-pub async fn routes(client: Client) -> Result<Router> {
+/// Serves until SIGTERM, and then sends the pending touches of its sessions.
+pub async fn serve(client: Client, port: u16) -> Result<()> {
     let orders = Services::new(client.clone()).follow(Some("orders")).await?;
-    let gateway = Arc::new(Gateway { sessions: WebSessions::new(client), orders });
+    let gateway = Arc::new(Gateway { sessions: WebSessions::with_namespace(client, "shop")?, orders });
     let routes = Router::new()
         .route("/login/{user}", post(log_in))
         .route("/logout", post(log_out))
         .route("/buy/{item}", post(buy));
-    Ok(routes.with_state(gateway))
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        served = web::serve(port, routes.with_state(Arc::clone(&gateway))) => served,
+        _ = terminate.recv() => Ok(gateway.sessions.flush().await?),
+    }
 }
 
 /// A real shop would ask for a password.

@@ -20,13 +20,12 @@ async fn main() -> Result<()> {
     let endpoint = env::var("TENURE_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
     let client = Client::new(endpoint.split(','), Options::default())?;
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let routes = match arguments.first().map(String::as_str) {
-        Some("stock") => stock::routes(client),
-        Some("orders") => orders::routes(client).await?,
-        Some("gateway") => gateway::routes(client).await?,
-        Some("report") => return report::write(&client).await,
+    let port = || -> Result<u16> { Ok(arguments.get(1).context("the port is missing")?.parse()?) };
+    match arguments.first().map(String::as_str) {
+        Some("stock") => web::serve(port()?, stock::routes(client)).await,
+        Some("orders") => web::serve(port()?, orders::routes(client).await?).await,
+        Some("gateway") => gateway::serve(client, port()?).await,
+        Some("report") => report::write(&client).await,
         _ => bail!("usage: shop stock|orders|gateway PORT, or shop report"),
-    };
-    let port = arguments.get(1).context("the port is missing")?.parse()?;
-    web::serve(port, routes).await
+    }
 }

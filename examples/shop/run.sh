@@ -79,7 +79,7 @@ if [ "${1:-}" != --check ]; then
 		  curl -X POST -H "Authorization: Bearer \$token" $url/buy/tea
 		  tenure service ls
 		  tenure config set shop prices.tea 2.5 --for 1m    # a special offer
-		  tenure session ls alice
+		  tenure session ls alice --namespace shop
 		  tenure cron ls
 	END
 	wait

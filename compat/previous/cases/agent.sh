@@ -116,4 +116,15 @@ api GET "/v1/session/info/$holder" # after e668221
 api GET /v1/session/list # after e668221
 api GET /v1/session/node/a # after e668221
 api PUT "/v1/session/destroy/$holder" # after e668221
+api POST /api/v1/namespaces/shop/sessions '{"user":"alice","idle":"1h"}' # after 540c66fa
+api GET /api/v1/namespaces # after 540c66fa
+api GET '/api/v1/namespaces/shop/sessions?user=alice' # after 540c66fa
+api DELETE "/api/v1/namespaces/shop/sessions/$(tenure session ls alice --namespace shop -o name)" # after 540c66fa
+api GET /api/v1/namespaces/shop/session '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
+api PATCH /api/v1/namespaces/shop/session '{"data":{"cart":2}}' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
+api GET /api/v1/namespaces/shop/session/check '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
+api POST /api/v1/namespaces/shop/session/rotate '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
+api DELETE /api/v1/namespaces/shop/session '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
+api DELETE '/api/v1/namespaces/shop/sessions?user=eve' # after 540c66fa
+tenure session namespaces # after 540c66fa
 stop agent

@@ -58,6 +58,7 @@
  *   | {kind: 'missed', first: number, last: number, count: number}} JobEntry
  */
 /** @typedef {{id: string, user: string, data: JsonObject, idle_ms: number, left_ms: number, created_at: string, lease: string}} Session */
+/** @typedef {{name: string, session_count: number}} SessionNamespace */
 /** @typedef {{key: Text, value?: Text, create_revision: number, mod_revision: number, version: number, lease?: string}} Key */
 /** @typedef {{prefix: Text, count: number}} Folder */
 /** @typedef {{used_percent: number, remedy: string}} QuotaWarning */

@@ -13,7 +13,7 @@ import { table } from '../ui/table.js';
 import { keyTable } from './keys.js';
 import { consulLocksNote, lockTable } from './locks.js';
 import { serviceTable } from './services.js';
-import { userTable, usersWith } from './sessions.js';
+import { namespaceTable, namespaces, userTable, usersWith } from './sessions.js';
 
 /** @import { Child } from '../lib/dom.js' */
 /** @import { Live } from '../lib/live.js' */
@@ -34,6 +34,9 @@ import { userTable, usersWith } from './sessions.js';
 
 /** How many results of each kind are shown: at first, and on request. */
 const [FEW, ALL] = [5, 1000];
+
+/** The search for users needs a read and a watch for each namespace. */
+const SEARCHED_NAMESPACES_MAX = 10;
 
 /** @param {View} view @returns {import('../ui/parts.js').Page} */
 export function search(view) {
@@ -146,8 +149,28 @@ function reason(unsearched) {
 /** @param {string} prefix @returns {Section[]} */
 function prefixes(prefix) {
   return [
-    ...(may() ? [ofList(t('Sessions'), href('sessions'), usersWith(prefix, FEW), userTable)] : []),
+    ...(may() ? sessionSections(prefix) : []),
     ofList(t('Keys'), href('keys', { prefix }), read(url('keys', { prefix, limit: FEW }), keys(prefix)), (rows) => keyTable(rows)),
+  ];
+}
+
+/** The namespaces of web sessions, and the users in each. @param {string} prefix @returns {Section[]} */
+function sessionSections(prefix) {
+  const live = namespaces(SEARCHED_NAMESPACES_MAX);
+  const all = live.data ?? [];
+  const matches = all.filter(({ name }) => name.toLowerCase().includes(prefix.toLowerCase()));
+  const usersIn = (/** @type {string} */ namespace, /** @type {string} */ title) =>
+    ofList(title, href('sessions', { namespace }), usersWith(namespace, prefix, FEW), (rows) => userTable(namespace, rows));
+  return [
+    {
+      title: t('Session namespaces'),
+      isDone: Boolean(live.data ?? live.error),
+      rows: matches.length > 0 && namespaceTable(matches),
+      more: false,
+      gap: failure(live) ?? (live.headers.has('Tenure-Next-Page') && t('Only the first ones were searched.')),
+    },
+    ...all.map(({ name }) => usersIn(name, t('Sessions in {namespace}', { namespace: name }))),
+    usersIn('', t('Sessions')),
   ];
 }
 

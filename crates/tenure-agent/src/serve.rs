@@ -37,10 +37,10 @@ mod settings;
 mod state_dir;
 mod tokens;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use tenure_client::Client;
-use tokio::{task::JoinSet, time};
+use tokio::task::JoinSet;
 
 use self::{certificate::Certificate, context::Context, state_dir::StateDir, tokens::Tokens};
 pub use self::{
@@ -48,9 +48,6 @@ pub use self::{
     settings::{Listen, Settings, StartError},
     tokens::Role,
 };
-
-/// How long a stopping agent tries to release the lease of its cache.
-const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A running agent.
 #[must_use = "call `stop` to end it and leave its instances in the list"]
@@ -82,13 +79,14 @@ impl Agent {
         tasks.spawn(Arc::clone(&context.consul_store.watches).end_idle());
         tasks.spawn(Arc::clone(&context.local).note_running());
         tasks.spawn(Arc::clone(&context.local).follow_stages());
+        tasks.spawn(Arc::clone(&context.sessions).keep_evicting());
         tasks.spawn(failures::run(Arc::clone(&context)));
         tasks.spawn(consul::session_invalidation::run(Arc::clone(&context)));
         if let Some(certificate) = &context.certificate {
             tasks.spawn(Arc::clone(certificate).follow());
         }
         if context.settings.strict_sessions {
-            tasks.spawn(start_session_cache(Arc::clone(&context)));
+            tasks.spawn(Arc::clone(&context.sessions).start_early(context.client.clone()));
         }
         let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
         let needs_tokens = listeners.iter().any(|listener| !listener.policy.is_open);
@@ -136,21 +134,11 @@ impl Agent {
         self.context.local.load_files().await.and(certificate)
     }
 
-    /// Closes the sockets. The instances stay in the list until their leases expire, so that a new process can resume them.
+    /// Closes the sockets, and sends pending touches of web sessions. The instances stay in the list until their leases expire, so that a
+    /// new process can resume them.
     pub async fn stop(mut self) {
         self.tasks.shutdown().await;
         self.context.local.detach().await;
-        if let Some(cache) = self.context.cached_sessions.get() {
-            // Otherwise, logouts wait until its lease has expired.
-            let _ = time::timeout(RELEASE_TIME_MAX, cache.clone().close()).await;
-        }
-    }
-}
-
-/// Starts the cache of web sessions early, so that a problem is logged before a visitor meets it. After a failure, each check of a
-/// session tries again.
-async fn start_session_cache(context: Arc<Context>) {
-    if let Err(error) = context.session_cache().await {
-        tracing::warn!(%error, "the strict cache of sessions has not started, so checks of sessions fail");
+        self.context.sessions.close().await;
     }
 }

@@ -30,7 +30,7 @@ pub use lease::{
     Revoked, lease_state, lease_state_of, seconds_left,
 };
 pub use service::{Instance, Service, ServiceChange, service_state};
-pub use session::{EndedSessions, WebSession};
+pub use session::{EndedSessions, SessionNamespace, WebSession};
 
 /// A key or a value: a string, or `{"base64": "…"}`.
 #[derive(Debug, Clone, PartialEq, Eq)]

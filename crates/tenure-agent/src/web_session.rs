@@ -3,14 +3,16 @@
 //!
 //! | key | content |
 //! |---|---|
-//! | `/sessions/ID` | `{"user":"alice","idle_ms":1800000,"data":{"cart":["tea"]}}`; the store for `tower-sessions` may add `tower` |
-//! | `/sessions-by-user/USER/ID` | empty; in `USER`, `/` is encoded as `%2F`, and `%` as `%25` |
+//! | `/web-sessions/NS/sessions/ID` | `{"user":"alice","idle_ms":1800000,"data":{"cart":["tea"]}}`; the store for `tower-sessions` may add `tower` |
+//! | `/web-sessions/NS/sessions-by-user/USER/ID` | empty; in `USER`, `/` is encoded as `%2F`, and `%` as `%25` |
+//!
+//! `NS` is the *namespace*, which separates the sessions of applications. Without a namespace, the keys lack `/web-sessions/NS`.
 //!
 //! ```no_run
 //! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_agent::web_session::WebSessionError> {
 //! use tenure_agent::web_session::{Content, Token, WebSessions};
 //!
-//! let sessions = WebSessions::new(client);
+//! let sessions = WebSessions::with_namespace(client, "shop")?;
 //! let alice = Content { user: "alice".into(), ..Content::default() };
 //! let (token, _) = sessions.create(alice, None).await?;
 //! let cookie = token.to_string();
@@ -21,13 +23,17 @@
 //!     sessions.touch(&session).await?;
 //!     sessions.change(session, |content| drop(content.data.insert("theme".into(), "dark".into()))).await?;
 //! }
+//! // Before the program exits:
+//! sessions.flush().await?;
 //! # Ok(()) }
 //! ```
 
 mod cached;
+pub(crate) mod keys;
 mod stored;
 mod token;
 mod touches;
+mod update;
 mod verbatim;
 
 #[cfg(feature = "tower-sessions")]
@@ -40,24 +46,21 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tenure_client::{
-    Client, ClientError, Delete, Get, KeyRange, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX,
+    Client, ClientError, Delete, Get, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX,
 };
 
 use self::{
-    stored::{entries, parse},
+    keys::Keys,
+    stored::{Document, Stored, parse},
     touches::Touches,
+    update::{Base, ChangeQueues},
 };
 
 pub use cached::CachedSessions;
+pub use keys::{key_ranges, namespace_key_range};
 pub use token::{BadSessionId, BadToken, SessionId, Token};
 #[cfg(feature = "tower-sessions")]
 pub use tower_store::TowerStore;
-
-/// The key of a session is this and its ID.
-const SESSIONS: &str = "/sessions/";
-/// The key in the index is this, the user, a slash and the ID.
-const BY_USER: &str = "/sessions-by-user/";
-pub(crate) const PREFIXES: [&str; 2] = [SESSIONS, BY_USER];
 
 const IDLE: Duration = Duration::from_secs(30 * 60);
 /// The shortest idle timeout that a session can have.
@@ -114,20 +117,53 @@ pub struct WebSession {
     pub revision: i64,
 }
 
-/// The web sessions of a cluster. They need Tenure: with etcd, [`create`](WebSessions::create) fails.
+/// The web sessions of an application. They need Tenure: with etcd, [`create`](WebSessions::create) fails.
 ///
-/// Sessions are always read from the cluster, so an ended session is never returned. Clones share the renewals.
+/// Sessions are always read from the cluster, so an ended session is never returned. Create one handle and clone it: clones
+/// batch their renewals, and queue their changes of the same session.
 #[derive(Debug, Clone)]
 pub struct WebSessions {
     client: Client,
+    keys: Keys,
     touches: Arc<Touches>,
+    queues: Arc<ChangeQueues>,
 }
 
 impl WebSessions {
-    /// Creates a handle for the web sessions of the client's cluster.
+    /// Creates a handle for the web sessions of a namespace. Their tokens are invalid everywhere else.
+    ///
+    /// The name must have 1 to 64 characters of `A-Za-z0-9._-`, and start with a letter or digit.
+    pub fn with_namespace(client: Client, namespace: &str) -> Result<WebSessions, WebSessionError> {
+        WebSessions::without_namespace(client).in_namespace(namespace)
+    }
+
+    /// Creates a handle for the web sessions without a namespace, and logs a warning: all such applications on a cluster accept each
+    /// other's logins. Prefer [`WebSessions::with_namespace`].
     pub fn new(client: Client) -> WebSessions {
+        tracing::warn!(
+            "web sessions have no namespace, so other applications without one share their logins; use WebSessions::with_namespace"
+        );
+        WebSessions::without_namespace(client)
+    }
+
+    pub(crate) fn without_namespace(client: Client) -> WebSessions {
         let touches = Arc::new(Touches::new(client.clone()));
-        WebSessions { client: client.with_write_ids(), touches }
+        WebSessions {
+            client: client.with_write_ids(),
+            keys: Keys::default(),
+            touches,
+            queues: Arc::default(),
+        }
+    }
+
+    /// A handle for another namespace that shares the renewals and queues of this one.
+    pub(crate) fn in_namespace(&self, namespace: &str) -> Result<WebSessions, WebSessionError> {
+        Ok(WebSessions { keys: Keys::of(namespace)?, ..self.clone() })
+    }
+
+    /// The namespace of these sessions, if they have one.
+    pub fn namespace(&self) -> Option<&str> {
+        self.keys.namespace()
     }
 
     /// Creates a session. It ends after `lifetime` even if it is in use.
@@ -139,7 +175,7 @@ impl WebSessions {
         let token = Token::random();
         let id = token.id();
         content.check()?;
-        let granted = self.grant(content.idle, lifetime, entries(id, &content, &Value::Null)?).await?;
+        let granted = self.grant(content.idle, lifetime, self.entries(id, &content, &Value::Null)?).await?;
         Ok((token, WebSession { id, content, lease: granted.id(), revision: granted.header.revision }))
     }
 
@@ -156,49 +192,40 @@ impl WebSessions {
         session: WebSession,
         mut change: impl FnMut(&mut Content),
     ) -> Result<Option<WebSession>, WebSessionError> {
-        let mut read = Some(session);
-        while let Some(session) = read {
-            let mut content = session.content.clone();
+        let mut apply = |content: &Content| {
+            let mut content = content.clone();
             change(&mut content);
-            content.check()?;
-            if let Some(changed) = self.replace(&session, session.id, content).await? {
-                return Ok(Some(changed));
-            }
-            read = self.get(session.id).await?;
+            content.check().map(|()| content)
+        };
+        let content = apply(&session.content)?;
+        if content == session.content {
+            return Ok(Some(session));
         }
-        Ok(None)
+        self.replace(&session, session.id, &content, apply).await
     }
 
     /// Gives a session a new token. The old one is invalid at once. Do this when a user signs in, so that a token that someone else has planted is
     /// useless. Returns `None` if the session has ended.
     pub async fn rotate(&self, session: WebSession) -> Result<Option<(Token, WebSession)>, WebSessionError> {
         let token = Token::random();
-        let mut read = Some(session);
-        while let Some(session) = read {
-            if let Some(rotated) = self.replace(&session, token.id(), session.content.clone()).await? {
-                return Ok(Some((token, rotated)));
-            }
-            read = self.get(session.id).await?;
-        }
-        Ok(None)
+        let rotated = self.replace(&session, token.id(), &session.content, |newer| Ok(newer.clone())).await?;
+        Ok(rotated.map(|rotated| (token, rotated)))
     }
 
-    /// Returns `None` if the session is not as it was read.
+    /// Stores `content` under `new_id`. If the session is not as it was read, `rebase` computes the content from the newer one.
     async fn replace(
         &self,
         old: &WebSession,
-        id: SessionId,
-        content: Content,
+        new_id: SessionId,
+        content: &Content,
+        mut rebase: impl FnMut(&Content) -> Result<Content, WebSessionError>,
     ) -> Result<Option<WebSession>, WebSessionError> {
-        if id == old.id && content == old.content {
-            return Ok(Some(old.clone()));
-        }
-        match self.read(old.id).await? {
-            Some(stored) if stored.session.revision == old.revision => {
-                self.write(&stored, id, content, &stored.notes).await
-            }
-            _ => Ok(None),
-        }
+        let edit = |Stored { session, notes, .. }: &Stored| {
+            let content =
+                if session.revision == old.revision { content.clone() } else { rebase(&session.content)? };
+            Ok(Some(Document { content, notes: notes.clone() }))
+        };
+        self.update(Base { id: old.id, revision: old.revision, stored: None }, new_id, edit).await
     }
 
     /// Extends a session, because it is in use. This does not show whether it still exists.
@@ -206,6 +233,17 @@ impl WebSessions {
     /// Renewals are collected for a tenth of the idle timeout. If less than a fifth may be left, this renews the session at once.
     pub async fn touch(&self, session: &WebSession) -> Result<(), WebSessionError> {
         Ok(self.touches.touch(session.lease, session.content.idle).await?)
+    }
+
+    /// Sends the pending [touches](WebSessions::touch) of this handle, its clones and its caches. Call this before the process exits.
+    /// Otherwise, sessions that were just used can end early. It takes at most the client's request timeout.
+    pub async fn flush(&self) -> Result<(), WebSessionError> {
+        Ok(self.touches.flush().await?)
+    }
+
+    /// Like [`WebSessions::touch`], but an urgent renewal runs in the background.
+    pub(crate) fn touch_without_waiting(&self, session: &WebSession) {
+        self.touches.touch_without_waiting(session.lease, session.content.idle);
     }
 
     /// Ends a session. Returns whether it existed. Either way, no [strict cache](WebSessions::cached_strictly) has it afterwards.
@@ -221,13 +259,13 @@ impl WebSessions {
 
     /// The sessions of a user, in the order of their IDs.
     pub async fn of_user(&self, user: &str) -> Result<Vec<WebSession>, WebSessionError> {
-        let index = self.client.get(Get::prefix(index(user)).keys_only()).await?.kvs;
+        let index = self.client.get(Get::prefix(self.keys.index(user)).keys_only()).await?.kvs;
         let ids =
             index.iter().filter_map(|kv| std::str::from_utf8(&kv.key).ok()?.rsplit('/').next()?.parse().ok());
         let ids: Vec<SessionId> = ids.collect();
         let mut sessions = Vec::new();
         for ids in ids.chunks(READS_PER_TXN) {
-            let reads = ids.iter().fold(Txn::new(), |txn, id| txn.then(Get::key(key(*id))));
+            let reads = ids.iter().fold(Txn::new(), |txn, id| txn.then(Get::key(self.keys.session(*id))));
             let response = self.client.txn(reads).await?;
             for (place, id) in ids.iter().enumerate() {
                 // It may have ended since the index was read.
@@ -241,7 +279,7 @@ impl WebSessions {
 
     /// Ends all sessions that a user has now, for example after a change of the password. Returns how many there were.
     pub async fn end_all(&self, user: &str) -> Result<usize, WebSessionError> {
-        let all = Get::prefix(index(user));
+        let all = Get::prefix(self.keys.index(user));
         let mut left = self.client.get(all.clone()).await?.kvs;
         left.retain(|kv| kv.lease != 0);
         let keys: BTreeSet<_> = left.iter().map(|kv| kv.key.clone()).collect();
@@ -258,7 +296,7 @@ impl WebSessions {
     /// Another request may have ended a session that a strict cache still has. Only the response to a write waits for the caches. This
     /// one changes nothing.
     async fn await_caches(&self) -> Result<(), ClientError> {
-        match self.client.delete(Delete::key(SESSIONS)).await {
+        match self.client.delete(Delete::key(self.keys.sessions())).await {
             // This user cannot end any session.
             Err(error) if error.is_permission_denied() => Ok(()),
             deleted => deleted.map(drop),
@@ -309,20 +347,6 @@ fn merge(data: &mut Map<String, Value>, patch: Map<String, Value>) {
     }
 }
 
-/// The keys for which users of web sessions need permissions.
-pub fn key_ranges() -> Vec<KeyRange> {
-    PREFIXES.map(KeyRange::prefix).into()
-}
-
-fn key(id: SessionId) -> String {
-    format!("{SESSIONS}{id}")
-}
-
-/// The prefix of a user's sessions in the index. Slashes are escaped, because otherwise, `a` would have the sessions of `a/b` too.
-fn index(user: &str) -> String {
-    format!("{BY_USER}{}/", user.replace('%', "%25").replace('/', "%2F"))
-}
-
 fn in_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
@@ -358,11 +382,5 @@ mod tests {
         let mut content = Content { data, ..Content::default() };
         content.merge(patch);
         assert_eq!(Value::Object(content.data), json!({"b": {"d": 3, "x": [1]}, "e": {"h": 1}}));
-    }
-
-    #[test]
-    fn no_user_has_the_prefix_of_another() {
-        assert_eq!(index("a/b%2F日本 語"), "/sessions-by-user/a%2Fb%252F日本 語/");
-        assert!(!index("a/b").starts_with(&index("a")));
     }
 }

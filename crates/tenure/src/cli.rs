@@ -48,7 +48,7 @@ pub use kv::{Compact, Del, Get, Keys, Order, Put, SortBy, Txn, Watch, Without};
 pub use lease::{Grant, KeepAlive, Lease, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Protection, Revoke};
 pub use lock::{Elect, Hold, Lock, LockBreak, LockRun};
 pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, ServiceWatch};
-pub use session::{Session, SessionCreate, SessionEnd, session};
+pub use session::{Session, SessionCommand, SessionCreate, SessionEnd, session};
 pub use top::Top;
 
 use crate::{child::args::Supervise, global::Global};
@@ -136,7 +136,6 @@ pub enum Command {
     Config(Config),
     #[command(subcommand)]
     Cron(Cron),
-    #[command(subcommand)]
     Session(Session),
     #[command(subcommand)]
     Service(Service),

@@ -2,9 +2,11 @@
 
 use std::{
     collections::{HashMap, hash_map::Entry},
+    path::Path,
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tenure_agent::{
     config::{ConfigError, ConfigSet, Reader},
@@ -23,7 +25,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(3600);
 pub struct Recipes {
     client: Client,
     services: Services,
-    sessions: WebSessions,
+    /// By namespace.
+    stores: HashMap<Option<String>, WebSessions>,
     registrations: HashMap<String, Registration>,
     lists: HashMap<String, Follower>,
     readers: HashMap<String, Reader>,
@@ -34,7 +37,7 @@ impl Recipes {
         Recipes {
             client: client.clone(),
             services: Services::new(client.clone()),
-            sessions: WebSessions::new(client.clone()),
+            stores: HashMap::new(),
             registrations: HashMap::new(),
             lists: HashMap::new(),
             readers: HashMap::new(),
@@ -43,7 +46,7 @@ impl Recipes {
 
     pub async fn run(&mut self, command: &Value) -> Result<Value, Failure> {
         let text = |field: &str| command[field].as_str().unwrap_or_default();
-        let (service, session) = (text("service"), || text("token").parse::<Token>().expect("a token").id());
+        let service = text("service");
         match text("op") {
             "register" => self.register(service, text("id")).await?,
             "report" => {
@@ -51,15 +54,22 @@ impl Recipes {
             }
             "deregister" => self.registrations.remove(service).expect("it was registered").deregister().await,
             "discover" => return self.discover(service).await,
-            "config" => return self.config(text("set")).await,
-            "web_create" => return self.create(text("user")).await,
-            "web_get" => return self.get(session()).await,
-            "web_increment" => return self.increment(session()).await,
-            "web_rotate" => return self.rotate(session()).await,
-            "web_end" => _ = self.sessions.end(session()).await?,
+            "config" => return self.config(text("set"), command["file"].as_str().map(Path::new)).await,
+            "web_create" => return create(self.store(command)?, command).await,
+            "web_get" => return get(self.store(command)?, session_id(command)).await,
+            "web_increment" => return increment(self.store(command)?, command).await,
+            "web_rotate" => return rotate(self.store(command)?, session_id(command)).await,
+            "web_end" => _ = self.store(command)?.end(session_id(command)).await?,
+            "web_end_user" => _ = self.store(command)?.end_all(text("user")).await?,
             op => return Err(Failure("other", format!("unknown op {op:?}"))),
         }
         Ok(json!({}))
+    }
+
+    /// Sends the pending touches of all web sessions.
+    pub async fn flush(&self) -> Result<(), Failure> {
+        try_join_all(self.stores.values().map(WebSessions::flush)).await?;
+        Ok(())
     }
 
     async fn register(&mut self, name: &str, id: &str) -> Result<(), Failure> {
@@ -87,45 +97,66 @@ impl Recipes {
         Ok(json!({"ids": ids, "age_ms": healthy.age.as_millis()}))
     }
 
-    async fn config(&mut self, set: &str) -> Result<Value, Failure> {
+    async fn config(&mut self, set: &str, file: Option<&Path>) -> Result<Value, Failure> {
         let latest = match self.readers.entry(set.to_owned()) {
             Entry::Occupied(known) => known.get().latest(),
-            Entry::Vacant(new) => new.insert(ConfigSet::new(&self.client, set)?.follow(None).await?).latest(),
+            Entry::Vacant(new) => new.insert(ConfigSet::new(&self.client, set)?.follow(file).await?).latest(),
         };
         Ok(
             json!({"items": *latest.items, "age_ms": latest.age().as_millis(), "current": latest.problem().is_none()}),
         )
     }
 
-    async fn create(&self, user: &str) -> Result<Value, Failure> {
-        let mut content = Content { user: user.to_owned(), ..Content::default() };
-        content.data.insert("count".to_owned(), 0.into());
-        let (token, _) = self.sessions.create(content, None).await?;
-        Ok(json!({"token": token.to_string()}))
+    fn store(&mut self, command: &Value) -> Result<&WebSessions, Failure> {
+        let namespace = command["namespace"].as_str();
+        Ok(match self.stores.entry(namespace.map(str::to_owned)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(match namespace {
+                Some(namespace) => WebSessions::with_namespace(self.client.clone(), namespace)?,
+                None => WebSessions::new(self.client.clone()),
+            }),
+        })
     }
+}
 
-    async fn get(&self, id: SessionId) -> Result<Value, Failure> {
-        let Some(session) = self.sessions.get(id).await? else {
-            return Ok(json!({"user": null, "count": null}));
-        };
-        self.sessions.touch(&session).await?;
-        Ok(json!({"user": session.content.user, "count": session.content.data["count"]}))
-    }
+fn session_id(command: &Value) -> SessionId {
+    command["token"].as_str().unwrap_or_default().parse::<Token>().expect("a token").id()
+}
 
-    async fn increment(&self, id: SessionId) -> Result<Value, Failure> {
-        let session = self.sessions.get(id).await?.ok_or_else(ended)?;
-        let add = |content: &mut Content| {
-            content.data["count"] = (content.data["count"].as_u64().expect("it is a number") + 1).into();
-        };
-        let changed = self.sessions.change(session, add).await?.ok_or_else(ended)?;
-        Ok(json!({"count": changed.content.data["count"]}))
-    }
+async fn create(store: &WebSessions, command: &Value) -> Result<Value, Failure> {
+    let user = command["user"].as_str().unwrap_or_default().to_owned();
+    let mut content = Content { user, ..Content::default() };
+    content.idle = command["idle_ms"].as_u64().map_or(content.idle, Duration::from_millis);
+    content.data.insert("count".to_owned(), 0.into());
+    let (token, _) = store.create(content, None).await?;
+    Ok(json!({"token": token.to_string()}))
+}
 
-    async fn rotate(&self, id: SessionId) -> Result<Value, Failure> {
-        let session = self.sessions.get(id).await?.ok_or_else(ended)?;
-        let (token, _) = self.sessions.rotate(session).await?.ok_or_else(ended)?;
-        Ok(json!({"token": token.to_string()}))
+async fn get(store: &WebSessions, id: SessionId) -> Result<Value, Failure> {
+    let Some(session) = store.get(id).await? else {
+        return Ok(json!({"user": null, "count": null}));
+    };
+    store.touch(&session).await?;
+    Ok(json!({"user": session.content.user, "count": session.content.data["count"]}))
+}
+
+async fn increment(store: &WebSessions, command: &Value) -> Result<Value, Failure> {
+    let session = store.get(session_id(command)).await?.ok_or_else(ended)?;
+    let add = |content: &mut Content| {
+        content.data["count"] = (content.data["count"].as_u64().expect("it is a number") + 1).into();
+    };
+    let changes = (0..command["times"].as_u64().unwrap_or(1)).map(|_| store.change(session.clone(), add));
+    let mut highest = None;
+    for changed in try_join_all(changes).await? {
+        highest = highest.max(changed.ok_or_else(ended)?.content.data["count"].as_u64());
     }
+    Ok(json!({"count": highest}))
+}
+
+async fn rotate(store: &WebSessions, id: SessionId) -> Result<Value, Failure> {
+    let session = store.get(id).await?.ok_or_else(ended)?;
+    let (token, _) = store.rotate(session).await?.ok_or_else(ended)?;
+    Ok(json!({"token": token.to_string()}))
 }
 
 fn ended() -> Failure {

@@ -1,16 +1,19 @@
-//! Web sessions with the times of their leases.
+//! Web sessions with the times of their leases, and the list of their namespaces.
 
 use std::collections::HashMap;
 
 use tenure_client::{
-    Client, ClientError,
+    Client, ClientError, Get, KeyRange,
     leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
 use tenure_text::show::date;
 
 use crate::{
     view,
-    web_session::{Content, WebSession},
+    web_session::{
+        Content, WebSession,
+        keys::{Keys, NAMESPACES},
+    },
 };
 
 /// Adds the creation time, remaining time and lifetime from each session's lease. Sessions that have just ended are left out.
@@ -41,4 +44,37 @@ pub async fn describe(
         })
     };
     Ok(sessions.into_iter().filter_map(describe).collect())
+}
+
+/// Lists up to `limit` namespaces that have sessions, in the order of their keys. `after` is the last name of the previous page. The user
+/// must be allowed to read the whole prefix `/web-sessions/`.
+pub async fn namespaces(
+    client: &Client,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<view::SessionNamespace>, ClientError> {
+    let end_of = |name: &[u8]| KeyRange::prefix([NAMESPACES.as_bytes(), name, b"/"].concat()).range_end;
+    let mut rest = KeyRange::prefix(NAMESPACES);
+    if let Some(name) = after {
+        rest.key = end_of(name.as_bytes());
+    }
+    let mut namespaces = Vec::new();
+    while namespaces.len() < limit
+        && let Some(first) = client.get(Get::new(rest.clone()).keys_only().limit(1)).await?.kvs.pop()
+    {
+        let path = &first.key[NAMESPACES.len()..];
+        // Other programs may have written keys that belong to no namespace.
+        let Some(length) = path.iter().position(|byte| *byte == b'/') else {
+            rest.key = [&first.key, &b"\0"[..]].concat().into();
+            continue;
+        };
+        rest.key = end_of(&path[..length]);
+        let name = String::from_utf8_lossy(&path[..length]).into_owned();
+        let Ok(keys) = Keys::of(&name) else { continue };
+        let session_count = client.get(Get::prefix(keys.sessions()).count_only()).await?.count;
+        if session_count > 0 {
+            namespaces.push(view::SessionNamespace { name, session_count });
+        }
+    }
+    Ok(namespaces)
 }

@@ -6,14 +6,17 @@ use std::{sync::Arc, time::Duration};
 use hyper::StatusCode;
 use tenure_client::Client;
 use tokio::{
-    sync::{OnceCell, OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 
 use super::{
     certificate::Certificate,
     consul_store::Store,
-    copies::{catalog::Catalog, changes::Changes, leader_poll::LeaderPoll, removals::Removals, sets::Sets},
+    copies::{
+        catalog::Catalog, changes::Changes, leader_poll::LeaderPoll, removals::Removals, sessions::Sessions,
+        sets::Sets,
+    },
     local::{Local, host_name},
     metrics::Metrics,
     nodes::Nodes,
@@ -25,7 +28,6 @@ use super::{
 use crate::{
     reports::{clients::Sampler, locks::dated::Starts, status::Connections},
     services::Services,
-    web_session::{CachedSessions, WebSessionError, WebSessions},
 };
 
 /// The memory for the bodies of all requests that have no response yet.
@@ -66,9 +68,7 @@ pub(super) struct Context {
     pub(super) consul_store: Store,
     pub(super) sets: Sets,
     pub(super) changes: Changes,
-    pub(super) sessions: WebSessions,
-    /// The cache of web sessions. It starts when the first session is checked, because most agents never check one.
-    pub(super) cached_sessions: OnceCell<CachedSessions>,
+    pub(super) sessions: Arc<Sessions>,
     pub(super) leader_poll: Arc<LeaderPoll>,
     pub(super) metrics: Metrics,
     pub(super) connections: Arc<Semaphore>,
@@ -79,19 +79,6 @@ pub(super) struct Context {
 }
 
 impl Context {
-    pub(super) async fn session_cache(&self) -> Result<&CachedSessions, WebSessionError> {
-        let Settings { session_max_stale, session_cache_bytes_max: bytes_max, strict_sessions, .. } =
-            self.settings;
-        let start = async move {
-            if strict_sessions {
-                self.sessions.cached_strictly(format!("agent {}", self.local.node.name), bytes_max).await
-            } else {
-                self.sessions.cached(session_max_stale, bytes_max).await
-            }
-        };
-        self.cached_sessions.get_or_try_init(|| Box::pin(start)).await
-    }
-
     pub(super) async fn new(
         client: Client,
         settings: Settings,
@@ -109,13 +96,12 @@ impl Context {
             nodes: Arc::new(Nodes::new(client.with_write_ids(), &local, &catalog, &settings)),
             catalog,
             removals: Removals::new(client.clone()),
+            sessions: Arc::new(Sessions::new(client.clone(), &settings, &local.node.name)),
             local,
             consul_store: Store::new(client.with_write_ids()),
             services,
             sets: Sets::new(client.clone()),
             changes: Changes::new(client.clone()),
-            sessions: WebSessions::new(client.clone()),
-            cached_sessions: OnceCell::new(),
             leader_poll: Arc::new(LeaderPoll::new(client.clone())),
             metrics: Metrics::new(),
             connections: Arc::new(Semaphore::new(settings.connection_count_max)),

@@ -6,4 +6,5 @@ pub(super) mod changes;
 pub(super) mod index;
 pub(super) mod leader_poll;
 pub(super) mod removals;
+pub(super) mod sessions;
 pub(super) mod sets;

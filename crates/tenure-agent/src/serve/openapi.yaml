@@ -24,8 +24,11 @@ info:
     polls the cluster up to five times a second.
 
     `Authorization: Bearer` can also carry the agent's token, except on the routes for web sessions. The agent ignores tokens in URLs,
-    never logs tokens, and sets no cookies. It refuses requests whose `Origin` is not its own. Only `/api/v1/session/check` ignores
+    never logs tokens, and sets no cookies. It refuses requests whose `Origin` is not its own. Only `session/check` ignores
     `Origin` and `Host`, because proxies forward them.
+
+    Use the routes for web sessions below `/api/v1/namespaces/{namespace}/`. The same routes directly below `/api/v1/` serve sessions
+    without a namespace. All applications that use these share their logins.
 
     The agent keeps copies of all services, and of the configuration sets that callers have asked for. Changes that it accepts during an
     outage appear in its copy only after the cluster has them. If the agent's user cannot read all services, the agent watches only those
@@ -540,8 +543,21 @@ paths:
     put: *override
     delete: *endOverride
 
-  /api/v1/sessions:
-    post:
+  /api/v1/namespaces:
+    get:
+      summary: The namespaces that have web sessions, each with its `name` and `session_count`
+      description: The agent's user must be allowed to read the prefix `/web-sessions/`.
+      x-needs: Sessions
+      parameters: [*limit, *page]
+      responses: *list
+  /api/v1/namespaces/{namespace}/sessions:
+    parameters: &inNamespace
+      - name: namespace
+        in: path
+        required: true
+        description: The application. A session's token is valid only in its namespace.
+        schema: {type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", example: shop}
+    post: &createWebSession
       summary: Create a web session. Its token is returned only on creation and on rotation.
       x-needs: Sessions
       requestBody:
@@ -555,31 +571,33 @@ paths:
                 idle: {$ref: "#/components/schemas/Duration"}
                 lifetime: {$ref: "#/components/schemas/Duration"}
       responses: {"201": {$ref: "#/components/responses/Session"}, default: {$ref: "#/components/responses/Error"}}
-    get:
+    get: &listWebSessions
       summary: The sessions of a user
       x-needs: Sessions
       parameters: [&ofUser {name: user, in: query, required: true, schema: *user}, *limit, *page]
       responses: *list
-    delete:
+    delete: &endWebSessions
       summary: End all sessions of a user
       x-needs: Sessions
       parameters: [*ofUser]
       responses: *object
-  /api/v1/sessions/{id}:
-    delete:
+  /api/v1/namespaces/{namespace}/sessions/{id}:
+    parameters: *inNamespace
+    delete: &endWebSessionById
       summary: End a session by its ID (not its token)
       x-needs: Sessions
       parameters: [{name: id, in: path, required: true, schema: {type: string, pattern: "^[0-9a-f]{32}$"}}]
       responses: *object
-  /api/v1/session:
-    get:
+  /api/v1/namespaces/{namespace}/session:
+    parameters: *inNamespace
+    get: &readWebSession
       summary: Read the session identified by the request's session token
       description: If the session has ended, this route and the others for one session return 401.
       x-needs: Sessions
       security: &withSession [{token: [], session: []}, {token: [], cookie: []}, {session: []}, {cookie: []}]
       parameters: [{name: touch, in: query, schema: {type: boolean}, description: Also restart its idle timeout.}]
       responses: &session {"200": {$ref: "#/components/responses/Session"}, default: {$ref: "#/components/responses/Error"}}
-    patch:
+    patch: &changeWebSession
       summary: Change the session. `data` is a JSON merge patch.
       x-needs: Sessions
       security: *withSession
@@ -588,22 +606,24 @@ paths:
           application/json:
             schema: {type: object, properties: {user: *user, data: {type: object}, idle: {$ref: "#/components/schemas/Duration"}}}
       responses: *session
-    delete:
+    delete: &endWebSession
       summary: End the session
       x-needs: Sessions
       security: *withSession
       responses: *object
-  /api/v1/session/rotate:
-    post:
+  /api/v1/namespaces/{namespace}/session/rotate:
+    parameters: *inNamespace
+    post: &rotateWebSession
       summary: Give the session a new token. Checks on other agents refuse the old one within a second.
       x-needs: Sessions
       security: *withSession
       responses: *session
-  /api/v1/session/check:
-    get:
+  /api/v1/namespaces/{namespace}/session/check:
+    parameters: *inNamespace
+    get: &checkWebSession
       summary: Check and touch a session, for nginx's `auth_request` and Traefik's `forwardAuth`
       description: >-
-        The agent caches the sessions that it has checked. After its first check, it watches all sessions for changes. The status is 503
+        The agent caches the sessions that it has checked. It watches their namespaces for changes. The status is 503
         if its copy is too old and the cluster has not answered within 5 s. If the cache is full, other sessions are evicted.
       x-needs: SessionToken
       security: [{session: []}, {cookie: []}]
@@ -615,6 +635,21 @@ paths:
             Tenure-Session: {schema: {type: string}, description: The ID of the session.}
         "401": {description: "There is no such session, or it has no user."}
         default: {$ref: "#/components/responses/Error"}
+
+  /api/v1/sessions:
+    post: *createWebSession
+    get: *listWebSessions
+    delete: *endWebSessions
+  /api/v1/sessions/{id}:
+    delete: *endWebSessionById
+  /api/v1/session:
+    get: *readWebSession
+    patch: *changeWebSession
+    delete: *endWebSession
+  /api/v1/session/rotate:
+    post: *rotateWebSession
+  /api/v1/session/check:
+    get: *checkWebSession
 
   /api/v1/services:
     get:

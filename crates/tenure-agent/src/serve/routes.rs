@@ -117,6 +117,17 @@ routes! {
     PUT    "/api/v1/config/{app}/overrides/{*item}"       Admin         api::config::put_override;
     DELETE "/api/v1/config/{app}/overrides/{*item}"       Admin         api::config::end_override;
 
+    GET    "/api/v1/namespaces"                             Sessions      api::sessions::list_namespaces;
+    POST   "/api/v1/namespaces/{namespace}/sessions"        Sessions      api::sessions::create;
+    GET    "/api/v1/namespaces/{namespace}/sessions"        Sessions      api::sessions::list;
+    DELETE "/api/v1/namespaces/{namespace}/sessions"        Sessions      api::sessions::end_all;
+    DELETE "/api/v1/namespaces/{namespace}/sessions/{id}"   Sessions      api::sessions::end_by_id;
+    GET    "/api/v1/namespaces/{namespace}/session"         Sessions      api::sessions::read;
+    PATCH  "/api/v1/namespaces/{namespace}/session"         Sessions      api::sessions::change;
+    DELETE "/api/v1/namespaces/{namespace}/session"         Sessions      api::sessions::end;
+    POST   "/api/v1/namespaces/{namespace}/session/rotate"  Sessions      api::sessions::rotate;
+    GET    "/api/v1/namespaces/{namespace}/session/check"   SessionToken  api::sessions::check;
+
     POST   "/api/v1/sessions"                             Sessions      api::sessions::create;
     GET    "/api/v1/sessions"                             Sessions      api::sessions::list;
     DELETE "/api/v1/sessions"                             Sessions      api::sessions::end_all;

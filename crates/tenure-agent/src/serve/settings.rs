@@ -60,7 +60,7 @@ pub struct Settings {
     pub session_cookie: String,
     /// How long after its end a cached session can still pass a check.
     pub session_max_stale: Duration,
-    /// The size limit of the cache of web sessions. The default is 64 MiB.
+    /// The size limit of the cache of web sessions, for each namespace. The default is 64 MiB.
     pub session_cache_bytes_max: usize,
     /// Makes the cache of sessions strict; see [`WebSessions::cached_strictly`](crate::web_session::WebSessions::cached_strictly).
     pub strict_sessions: bool,

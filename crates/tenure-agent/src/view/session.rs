@@ -27,6 +27,15 @@ pub struct WebSession {
     pub revision: i64,
 }
 
+/// A namespace that has web sessions.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct SessionNamespace {
+    pub name: String,
+    /// Includes the sessions without a user.
+    pub session_count: i64,
+}
+
 /// How many sessions a request has ended.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tenure_client::PartialCache;
 
-use super::{SESSIONS, SessionId, WebSession, WebSessionError, WebSessions, key, stored::parse};
+use super::{SessionId, WebSession, WebSessionError, WebSessions, stored::parse};
 
 /// A copy of the sessions that were asked for; see [`WebSessions::cached`]. All clones share it.
 #[derive(Clone)]
@@ -20,18 +20,20 @@ impl WebSessions {
         max_stale: Duration,
         bytes_max: usize,
     ) -> Result<CachedSessions, WebSessionError> {
-        let cache = self.client.cache(SESSIONS).max_stale(max_stale).open_partial(bytes_max).await?;
+        let cache =
+            self.client.cache(self.keys.sessions()).max_stale(max_stale).open_partial(bytes_max).await?;
         Ok(CachedSessions { sessions: self.clone(), cache })
     }
 
     /// Starts a [strict](tenure_client::CacheOptions::strict) cache of at most `bytes_max`: when a logout returns, the cache no longer has
-    /// the session. The prefix `/sessions/` must [allow](tenure_client::Client::allow_caches) that.
+    /// the session. The prefix `/web-sessions/NS/sessions/` must [allow](tenure_client::Client::allow_caches) that. Without a namespace,
+    /// the prefix is `/sessions/`.
     pub async fn cached_strictly(
         &self,
         holder: impl Into<String>,
         bytes_max: usize,
     ) -> Result<CachedSessions, WebSessionError> {
-        let cache = self.client.cache(SESSIONS).strict(holder).open_partial(bytes_max).await?;
+        let cache = self.client.cache(self.keys.sessions()).strict(holder).open_partial(bytes_max).await?;
         Ok(CachedSessions { sessions: self.clone(), cache })
     }
 }
@@ -40,16 +42,16 @@ impl CachedSessions {
     /// Returns a session and touches it in the background. It asks the cluster only if the session is not in the copy, or if the copy is
     /// too old.
     pub async fn check(&self, id: SessionId) -> Result<Option<WebSession>, WebSessionError> {
-        let Some(kv) = self.cache.get(key(id)).await?.value else { return Ok(None) };
+        let Some(kv) = self.cache.get(self.sessions.keys.session(id)).await?.value else { return Ok(None) };
         let session = parse(id, &kv)?.session;
-        self.sessions.touches.touch_without_waiting(session.lease, session.content.idle);
+        self.sessions.touch_without_waiting(&session);
         Ok(Some(session))
     }
 
     /// Removes a session from the cache. Call this after you change the session, so that the next check in this process shows the
     /// change.
     pub fn forget(&self, id: SessionId) {
-        self.cache.forget(key(id));
+        self.cache.forget(self.sessions.keys.session(id));
     }
 
     /// Releases the lease of a strict cache, so that logouts no longer wait for it. Call this before the process exits.

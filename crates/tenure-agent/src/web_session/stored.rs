@@ -13,11 +13,12 @@ use tenure_client::{
 };
 
 use super::{
-    Content, DATA_BYTES_MAX, IDLE_MIN, SessionId, WebSession, WebSessionError, WebSessions, in_ms, index,
-    key, verbatim::rewrite,
+    Content, DATA_BYTES_MAX, IDLE_MIN, SessionId, WebSession, WebSessionError, WebSessions, in_ms,
+    verbatim::rewrite,
 };
 
 /// A session with what only the store for `tower-sessions` reads. Others keep these notes as they are.
+#[derive(Debug, Clone)]
 pub(super) struct Stored {
     pub(super) session: WebSession,
     pub(super) notes: Value,
@@ -27,16 +28,16 @@ pub(super) struct Stored {
 
 /// The value of a session's key.
 #[derive(Serialize, Deserialize)]
-struct Document {
+pub(super) struct Document {
     #[serde(flatten)]
-    content: Content,
+    pub(super) content: Content,
     #[serde(default, rename = "tower", skip_serializing_if = "Value::is_null")]
-    notes: Value,
+    pub(super) notes: Value,
 }
 
 impl WebSessions {
     pub(super) async fn read(&self, id: SessionId) -> Result<Option<Stored>, WebSessionError> {
-        let found = self.client.get(Get::key(key(id))).await?.kvs.into_iter().next();
+        let found = self.client.get(Get::key(self.keys.session(id))).await?.kvs.into_iter().next();
         found.map(|kv| parse(id, &kv)).transpose()
     }
 
@@ -61,24 +62,23 @@ impl WebSessions {
     /// Returns `None` if the session is not as it was read.
     pub(super) async fn write(
         &self,
-        old: &Stored,
+        stored: Stored,
         id: SessionId,
-        content: Content,
-        notes: &Value,
-    ) -> Result<Option<WebSession>, WebSessionError> {
-        let Stored { session: old, notes: old_notes, text } = old;
-        let before = entries(old.id, &old.content, old_notes)?;
-        let mut after = entries(id, &content, notes)?;
+        Document { content, notes }: Document,
+    ) -> Result<Option<Stored>, WebSessionError> {
+        let old = &stored.session;
+        let before = self.entries(old.id, &old.content, &stored.notes)?;
+        let mut after = self.entries(id, &content, &notes)?;
         if before == after {
-            return Ok(Some(old.clone()));
+            return Ok(Some(stored));
         }
-        after.entry(key(id).into()).and_modify(|value| {
-            let new = serde_json::from_slice(value).expect("`entries` has read it");
-            *value = rewrite(&String::from_utf8_lossy(text), &new).into();
-        });
+        let value = after.get_mut(self.keys.session(id).as_bytes()).expect("`entries` has added it");
+        let new = serde_json::from_slice(value).expect("`entries` has read it");
+        let text = Bytes::from(rewrite(&String::from_utf8_lossy(&stored.text), &new));
+        value.clone_from(&text);
         let lease = self.lease_for(old, content.idle).await?;
         let moves = lease != old.lease;
-        let mut txn = Txn::new().when(Compare::mod_revision(key(old.id)).equal(old.revision));
+        let mut txn = Txn::new().when(Compare::mod_revision(self.keys.session(old.id)).equal(old.revision));
         for gone in before.keys().filter(|key| !after.contains_key(*key)) {
             txn = txn.then(Delete::key(gone.clone()));
         }
@@ -91,7 +91,11 @@ impl WebSessions {
             let _ = self.client.revoke(if response.succeeded { old.lease } else { lease }).await;
         }
         let revision = response.header.unwrap_or_default().revision;
-        Ok(response.succeeded.then_some(WebSession { id, content, lease, revision }))
+        Ok(response.succeeded.then_some(Stored {
+            session: WebSession { id, content, lease, revision },
+            notes,
+            text,
+        }))
     }
 
     /// The server never shortens the remaining time of a lease, so a shorter idle timeout needs a new one.
@@ -123,37 +127,39 @@ impl WebSessions {
         let request = ListRequest { ids: vec![id.0], ..ListRequest::default() };
         Ok(self.client.list_leases(request).await?.leases.pop())
     }
+
+    /// The keys of a session with their values.
+    pub(super) fn entries(
+        &self,
+        id: SessionId,
+        content: &Content,
+        notes: &Value,
+    ) -> Result<BTreeMap<Bytes, Bytes>, WebSessionError> {
+        let invalid = |error: serde_json::Error| WebSessionError::Invalid(error.to_string());
+        let bytes = serde_json::to_vec(content).map_err(invalid)?.len();
+        if bytes > DATA_BYTES_MAX {
+            let text = format!("the session has {bytes} bytes, and the limit is {DATA_BYTES_MAX}");
+            return Err(WebSessionError::Invalid(text));
+        }
+        let value = serde_json::to_vec(&Document { content: content.clone(), notes: notes.clone() })
+            .map_err(invalid)?;
+        // Data that is nested too deeply can be written, but not read.
+        serde_json::from_slice::<Document>(&value).map_err(invalid)?;
+        let mut entries = BTreeMap::from([(self.keys.session(id).into(), value.into())]);
+        if !content.user.is_empty() {
+            entries.insert(format!("{}{id}", self.keys.index(&content.user)).into(), Bytes::new());
+        }
+        Ok(entries)
+    }
 }
 
 fn new_lease(idle: Duration, lifetime_ms: u64) -> NewLease {
     NewLease { ttl_ms: in_ms(idle), lifetime_ms, forget: true, ..NewLease::default() }
 }
 
-/// The keys of a session with their values.
-pub(super) fn entries(
-    id: SessionId,
-    content: &Content,
-    notes: &Value,
-) -> Result<BTreeMap<Bytes, Bytes>, WebSessionError> {
-    let invalid = |error: serde_json::Error| WebSessionError::Invalid(error.to_string());
-    let bytes = serde_json::to_vec(content).map_err(invalid)?.len();
-    if bytes > DATA_BYTES_MAX {
-        let text = format!("the session has {bytes} bytes, and the limit is {DATA_BYTES_MAX}");
-        return Err(WebSessionError::Invalid(text));
-    }
-    let value =
-        serde_json::to_vec(&Document { content: content.clone(), notes: notes.clone() }).map_err(invalid)?;
-    // Data that is nested too deeply can be written, but not read.
-    serde_json::from_slice::<Document>(&value).map_err(invalid)?;
-    let mut entries = BTreeMap::from([(key(id).into(), value.into())]);
-    if !content.user.is_empty() {
-        entries.insert(format!("{}{id}", index(&content.user)).into(), Bytes::new());
-    }
-    Ok(entries)
-}
-
 pub(super) fn parse(id: SessionId, kv: &KeyValue) -> Result<Stored, WebSessionError> {
-    let damaged = |why: String| WebSessionError::Damaged { key: key(id), why };
+    let damaged =
+        |why: String| WebSessionError::Damaged { key: String::from_utf8_lossy(&kv.key).into_owned(), why };
     if kv.lease == 0 {
         return Err(damaged("it has no lease".to_owned()));
     }

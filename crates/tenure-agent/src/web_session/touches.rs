@@ -2,12 +2,13 @@
 //! collected, and sent together, unless a session is about to expire.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use tenure_client::{Client, ClientError, Deadline, LeaseId, leases::LEASES_PER_REQUEST_MAX};
+use futures_util::future::join_all;
+use tenure_client::{Client, ClientError, Deadline, LeaseId, Outcome, leases::LEASES_PER_REQUEST_MAX};
 use tokio::time;
 
 /// Renewals are collected for this part of the idle timeout.
@@ -19,6 +20,9 @@ const URGENT_PART: u32 = 5;
 /// The pause before a retry is this part of the idle timeout, but not longer than the maximum.
 const RETRY_PAUSES_PER_IDLE: u32 = 50;
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// A flush retries sooner, because the exit of the program waits for it.
+const FLUSH_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Below this size, it is not worth to look for sessions that have ended.
 const KNOWN_MIN: usize = 1000;
@@ -36,9 +40,19 @@ struct State {
     /// When `known` has this size, ended sessions are removed.
     known_max: usize,
     /// The sessions to renew, by their idle timeout. A task waits to renew those with the same one.
-    touched: HashMap<Duration, BTreeSet<LeaseId>>,
+    touched: BTreeMap<Duration, BTreeSet<LeaseId>>,
+    /// The batches that background tasks are renewing, by their number. A flush repeats them, because these tasks end with the process.
+    sending: BTreeMap<u64, Arc<Batch>>,
+    batch_count: u64,
     /// The sessions that a task of their own renews now, or has just renewed.
     urgent: BTreeSet<LeaseId>,
+}
+
+#[derive(Debug)]
+struct Batch {
+    number: u64,
+    ids: Vec<LeaseId>,
+    idle: Duration,
 }
 
 impl Touches {
@@ -62,9 +76,10 @@ impl Touches {
         if self.collect(id, idle) || !self.state().urgent.insert(id) {
             return;
         }
+        let batch = self.state().start_sending(vec![id], idle);
         let touches = Arc::clone(self);
         tokio::spawn(async move {
-            touches.renew_until_done(&[id], idle).await;
+            touches.renew_until_done(&batch).await;
             // Near the end of its lifetime, a session stays urgent.
             time::sleep(retry_pause(idle)).await;
             touches.state().urgent.remove(&id);
@@ -87,18 +102,48 @@ impl Touches {
 
     async fn renew_later(self: Arc<Self>, idle: Duration) {
         time::sleep(idle / BATCHES_PER_IDLE).await;
-        let touched = self.state().touched.remove(&idle).unwrap_or_default();
-        self.renew_until_done(&Vec::from_iter(touched), idle).await;
+        let batch = {
+            let mut state = self.state();
+            let touched = state.touched.remove(&idle).unwrap_or_default();
+            state.start_sending(Vec::from_iter(touched), idle)
+        };
+        self.renew_until_done(&batch).await;
     }
 
-    async fn renew_until_done(&self, ids: &[LeaseId], idle: Duration) {
-        while let Err(error) = self.renew(ids, idle, None).await {
+    async fn renew_until_done(&self, batch: &Batch) {
+        while let Err(error) = self.renew(&batch.ids, batch.idle, None).await {
             tracing::debug!(%error, "web sessions were not renewed");
             if !error.is_transient() {
-                return;
+                break;
             }
-            time::sleep(retry_pause(idle)).await;
+            time::sleep(retry_pause(batch.idle)).await;
         }
+        self.state().sending.remove(&batch.number);
+    }
+
+    /// Renews all sessions with pending touches. They also stay scheduled, so a flush that fails or is cancelled loses nothing.
+    pub(super) async fn flush(&self) -> Result<(), ClientError> {
+        let pending = self.state().pending();
+        let renewals = pending.into_iter().map(|(idle, ids)| self.flush_batch(Vec::from_iter(ids), idle));
+        join_all(renewals).await.into_iter().collect()
+    }
+
+    /// Retries until the request timeout, for example while the cluster elects a leader.
+    async fn flush_batch(&self, ids: Vec<LeaseId>, idle: Duration) -> Result<(), ClientError> {
+        let after = self.client.options().request_timeout;
+        let endpoint = self.client.endpoints().collect::<Vec<_>>().join(",");
+        let mut result = Err(ClientError::Timeout { endpoint, after, of: Outcome::NothingChanged });
+        let attempts = async {
+            loop {
+                result = self.renew(&ids, idle, None).await;
+                if !result.as_ref().is_err_and(ClientError::is_transient) {
+                    return;
+                }
+                time::sleep(FLUSH_RETRY_PAUSE).await;
+            }
+        };
+        let _ = time::timeout(after, attempts).await;
+        result
     }
 
     /// Renews sessions with the same idle timeout. With `ttl`, that is their TTL from now on.
@@ -143,6 +188,22 @@ fn retry_pause(idle: Duration) -> Duration {
 }
 
 impl State {
+    fn start_sending(&mut self, ids: Vec<LeaseId>, idle: Duration) -> Arc<Batch> {
+        self.batch_count += 1;
+        let batch = Arc::new(Batch { number: self.batch_count, ids, idle });
+        self.sending.insert(batch.number, Arc::clone(&batch));
+        batch
+    }
+
+    /// The sessions whose touches the cluster has not acknowledged, by their idle timeout.
+    fn pending(&self) -> BTreeMap<Duration, BTreeSet<LeaseId>> {
+        let mut pending = self.touched.clone();
+        for batch in self.sending.values() {
+            pending.entry(batch.idle).or_default().extend(&batch.ids);
+        }
+        pending
+    }
+
     fn record_deadline(&mut self, id: LeaseId, until: Deadline) {
         if self.known.len() >= self.known_max {
             self.known.retain(|_, until| !until.has_passed());

@@ -20,8 +20,8 @@ use tower_sessions_core::{
 use super::{
     Content, IDLE_MIN, SessionId, Token, WebSessionError, WebSessions,
     changes::{Changes, Writers, tracked},
-    key,
-    stored::{Stored, entries},
+    stored::{Document, Stored},
+    update::Base,
 };
 
 /// How much time may pass between the middleware's reading of the clock and ours.
@@ -77,20 +77,13 @@ impl TowerStore {
         content.check().map(|()| content)
     }
 
-    /// `None` if the session has ended, even if its lease has not.
-    async fn read(&self, id: SessionId) -> Result<Option<(Stored, Notes)>, WebSessionError> {
-        let Some(stored) = self.sessions.read(id).await? else { return Ok(None) };
-        let notes = Notes::deserialize(&stored.notes).unwrap_or_default();
-        Ok(notes.date().is_none_or(|date| date > OffsetDateTime::now_utc()).then_some((stored, notes)))
-    }
-
     async fn insert(&self, record: &mut Record) -> Result<(), WebSessionError> {
         let mut notes = Notes::default();
         let idle = notes.expire(record.expiry_date, time_left(record), None);
         let content = self.content(Changes::of(&record.data).data, idle)?;
         let notes = notes.to_value();
         // Invalid data must not leave a lease behind.
-        entries(session_id(&record.id), &content, &notes)?;
+        self.sessions.entries(session_id(&record.id), &content, &notes)?;
         let lease = self.sessions.grant(idle, self.lifetime, BTreeMap::new()).await?.id();
         while !self.insert_as(session_id(&record.id), &content, &notes, lease).await? {
             record.id = Id::default();
@@ -107,9 +100,10 @@ impl TowerStore {
         notes: &Value,
         lease: LeaseId,
     ) -> Result<bool, WebSessionError> {
+        let key = self.sessions.keys.session(id);
         let mut txn =
-            Txn::new().when(Compare::create_revision(key(id)).equal(0)).otherwise(Get::key(key(id)));
-        for (key, value) in entries(id, content, notes)? {
+            Txn::new().when(Compare::create_revision(key.clone()).equal(0)).otherwise(Get::key(key));
+        for (key, value) in self.sessions.entries(id, content, notes)? {
             txn = txn.then(Put::new(key, value).lease(lease));
         }
         let client = &self.sessions.client;
@@ -129,28 +123,39 @@ impl TowerStore {
         changes: &Changes,
     ) -> Result<bool, WebSessionError> {
         let id = session_id(&record.id);
-        while let Some((stored, mut notes)) = self.read(id).await? {
+        let mut needs_renewal = false;
+        let mut edit = |stored: &Stored| {
+            let Some(mut notes) = Notes::of_live(stored) else { return Ok(None) };
             let Content { mut data, idle: old_idle, .. } = stored.session.content.clone();
             changes.apply(&mut data, &mut notes.writers);
             let is_new_date = notes.date() != Some(record.expiry_date);
             let idle =
                 if is_new_date { notes.expire(record.expiry_date, left, Some(old_idle)) } else { old_idle };
-            let written =
-                self.sessions.write(&stored, id, self.content(data, idle)?, &notes.to_value()).await?;
-            let Some(session) = written else { continue };
-            // Another idle timeout has restarted the lease already. A touch would be sent later, and end the session late.
-            if is_new_date && idle == old_idle {
-                self.sessions.touches.renew(&[session.lease], idle, None).await?;
-            }
-            return Ok(true);
+            // Another idle timeout restarts the lease anyway.
+            needs_renewal = is_new_date && idle == old_idle;
+            self.content(data, idle).map(|content| Some(Document { content, notes: notes.to_value() }))
+        };
+        let Some(stored) = self.sessions.read(id).await? else { return Ok(false) };
+        // Most requests change nothing, so they need not wait for those that do.
+        let is_unchanged = |new: Document| new.content == stored.session.content && new.notes == stored.notes;
+        let saved = if edit(&stored)?.is_some_and(is_unchanged) {
+            Some(stored.session)
+        } else {
+            let base = Base { id, revision: stored.session.revision, stored: Some(stored) };
+            self.sessions.update(base, id, edit).await?
+        };
+        let Some(session) = saved else { return Ok(false) };
+        if needs_renewal {
+            // A touch would be sent later, and end the session late.
+            self.sessions.touches.renew(&[session.lease], session.content.idle, None).await?;
         }
-        Ok(false)
+        Ok(true)
     }
 
     async fn record(&self, id: Id) -> Result<Option<Record>, WebSessionError> {
-        let Some((Stored { session, .. }, notes)) = self.read(session_id(&id)).await? else {
-            return Ok(None);
-        };
+        let Some(stored) = self.sessions.read(session_id(&id)).await? else { return Ok(None) };
+        let Some(notes) = Notes::of_live(&stored) else { return Ok(None) };
+        let session = stored.session;
         let expiry_date = match notes.date() {
             Some(date) if self.lifetime.is_none() => date,
             date => {
@@ -205,6 +210,12 @@ struct Notes {
 }
 
 impl Notes {
+    /// `None` if the session has ended, although its lease has not.
+    fn of_live(stored: &Stored) -> Option<Notes> {
+        let notes = Notes::deserialize(&stored.notes).unwrap_or_default();
+        notes.date().is_none_or(|date| date > OffsetDateTime::now_utc()).then_some(notes)
+    }
+
     fn date(&self) -> Option<OffsetDateTime> {
         let (seconds, nanoseconds) = self.expires?;
         OffsetDateTime::from_unix_timestamp(seconds).ok()?.replace_nanosecond(nanoseconds).ok()

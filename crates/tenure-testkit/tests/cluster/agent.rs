@@ -12,6 +12,7 @@ mod nodes;
 mod operators;
 mod separate_checks;
 mod services;
+mod session_namespaces;
 mod sessions;
 
 use std::time::Duration;

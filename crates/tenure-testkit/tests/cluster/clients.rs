@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How many calls of a method `m1` has received.
-async fn call_count(cluster: &TestCluster, method: &str) -> usize {
+pub(crate) async fn call_count(cluster: &TestCluster, method: &str) -> usize {
     cluster.metric("m1", &format!(r#"grpc_server_started_total{{grpc_method="{method}""#)).await as usize
 }
 

@@ -1,14 +1,22 @@
 //! Web sessions expire, are renewed, and outlast restarts.
 
+mod concurrent;
+mod flush;
+mod namespaces;
 mod store;
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_agent::web_session::{Content, Token, WebSession, WebSessions};
+use tenure_client::Client;
 use tenure_client::leases::ListRequest;
 use tenure_testkit::{TestCluster, eventually, simulate};
 use tokio::time::sleep;
+
+fn shop(client: Client) -> WebSessions {
+    WebSessions::with_namespace(client, "shop").expect("a valid name")
+}
 
 fn content(user: &str, data: Value) -> Content {
     let Value::Object(data) = data else { panic!("not an object: {data}") };

@@ -156,10 +156,11 @@ pub struct Limits {
     /// How long a cached session can still pass a check after it has ended
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "1s")]
     pub session_max_stale: Duration,
-    /// Refuse a session as soon as its logout has returned, on any agent. It needs `tenure cache allow /sessions/`
+    /// Refuse a session as soon as its logout has returned, on any agent. Each namespace needs
+    /// `tenure cache allow /web-sessions/NAME/sessions/`. Without a namespace, the prefix is /sessions/
     #[arg(long, conflicts_with = "session_max_stale")]
     pub strict_sessions: bool,
-    /// Memory limit for cached sessions
+    /// Memory limit for the cached sessions of each namespace
     #[arg(long, value_name = "BYTES", default_value = "67108864")]
     pub session_cache_bytes: usize,
     /// Maximum number of connections. Blocking queries and streams can use four fifths of them

@@ -233,6 +233,7 @@ pub struct RoleList {}
 Examples:
   tenure role allow shop --service web --job nightly --lock locks/orders
   tenure role allow shop --read-only --service orders --config shop
+  tenure role allow shop --session-namespace shop
   tenure role allow operator --list service,job
   tenure user add shop --no-password --role shop")]
 pub struct RoleAllow {
@@ -263,7 +264,10 @@ pub struct Features {
     /// Take part in this election. It has the same keys as a lock
     #[arg(long, value_name = "NAME", value_parser = resource())]
     pub election: Vec<OsString>,
-    /// Create, read and end all web sessions
+    /// Create, read and end the web sessions of this namespace
+    #[arg(long, value_name = "NAME")]
+    pub session_namespace: Vec<String>,
+    /// Create, read and end the web sessions that have no namespace
     #[arg(long)]
     pub sessions: bool,
     /// Run an agent that serves Consul's KV store, sessions and nodes

@@ -22,7 +22,7 @@ pub enum Cache {
     #[command(after_help = "\
 Examples:
   tenure cache allow flags/
-  tenure cache allow /sessions/            # for tenure agent --strict-sessions")]
+  tenure cache allow /web-sessions/shop/sessions/    # for tenure agent --strict-sessions")]
     Allow(CachePrefix),
     /// Stop allowing strict caches of a prefix
     ///

@@ -12,15 +12,27 @@ use crate::{duration, global::Secret};
 ///
 /// A session has a secret token, which the browser gets, and an ID, which is not secret. The commands take either. If it is omitted, they read
 /// it from standard input. Then the token does not appear in the list of processes.
-#[derive(Debug, Subcommand)]
+///
+/// Give each application its own namespace. All applications without one share their logins.
+#[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
+  export TENURE_SESSION_NAMESPACE=shop
   token=$(tenure session create alice --idle 30m --lifetime 12h)
   tenure session get <<<$token
   tenure session set '{\"theme\": \"dark\"}' <<<$token
   tenure session ls alice
   tenure session end --user alice")]
-pub enum Session {
+pub struct Session {
+    /// The namespace of the application's sessions. A token is valid only in its namespace
+    #[arg(long, global = true, env = "TENURE_SESSION_NAMESPACE", value_name = "NAME")]
+    pub namespace: Option<String>,
+    #[command(subcommand)]
+    pub command: SessionCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum SessionCommand {
     Create(SessionCreate),
     Get(SessionGet),
     Set(SessionSet),
@@ -29,15 +41,16 @@ pub enum Session {
     End(SessionEnd),
     #[command(visible_alias = "list")]
     Ls(SessionLs),
+    Namespaces(SessionNamespaces),
 }
 
 /// Create a session and print its token
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure session create alice
-  tenure session create alice --data '{\"cart\": [\"tea\"]}' --idle 10m
-  tenure session create \"\"                 # a visitor who has not signed in")]
+  tenure session create --namespace shop alice
+  tenure session create --namespace shop alice --data '{\"cart\": [\"tea\"]}' --idle 10m
+  tenure session create --namespace shop \"\"                 # a visitor who has not signed in")]
 pub struct SessionCreate {
     /// The user. It can be empty
     pub user: String,
@@ -58,8 +71,8 @@ pub struct SessionCreate {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure session get <<<$token
-  tenure session get 0b7a6fb1d9aa7d2b0f3a4d1c8e6f5a90 -o json")]
+  tenure session get --namespace shop <<<$token
+  tenure session get --namespace shop 0b7a6fb1d9aa7d2b0f3a4d1c8e6f5a90 -o json")]
 pub struct SessionGet {
     /// The token or the ID. If omitted, it is read from standard input
     #[arg(value_parser = session, allow_hyphen_values = true)]
@@ -73,9 +86,9 @@ pub struct SessionGet {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure session set '{\"theme\": \"dark\"}' <<<$token
-  tenure session set '{\"cart\": null}' <<<$token    # removes the entry
-  tenure session set '{}' --user alice <<<$token   # after signing in; then rotate the token")]
+  tenure session set --namespace shop '{\"theme\": \"dark\"}' <<<$token
+  tenure session set --namespace shop '{\"cart\": null}' <<<$token    # removes the entry
+  tenure session set --namespace shop '{}' --user alice <<<$token   # after signing in; then rotate the token")]
 pub struct SessionSet {
     /// The change, a JSON object
     #[arg(value_parser = object)]
@@ -94,7 +107,7 @@ pub struct SessionSet {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure session touch <<<$token")]
+  tenure session touch --namespace shop <<<$token")]
 pub struct SessionTouch {
     /// The token or the ID. If omitted, it is read from standard input
     #[arg(value_parser = session, allow_hyphen_values = true)]
@@ -105,7 +118,7 @@ pub struct SessionTouch {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  token=$(tenure session rotate <<<$token)")]
+  token=$(tenure session rotate --namespace shop <<<$token)")]
 pub struct SessionRotate {
     /// The token or the ID. If omitted, it is read from standard input
     #[arg(value_parser = session, allow_hyphen_values = true)]
@@ -116,8 +129,8 @@ pub struct SessionRotate {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure session end <<<$token
-  tenure session end --user alice")]
+  tenure session end --namespace shop <<<$token
+  tenure session end --namespace shop --user alice")]
 pub struct SessionEnd {
     /// The token or the ID. If omitted, it is read from standard input
     #[arg(value_parser = session, allow_hyphen_values = true)]
@@ -142,13 +155,23 @@ struct LoginUser {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure session ls alice
-  tenure session ls alice -o name          # only the IDs")]
+  tenure session ls --namespace shop alice
+  tenure session ls --namespace shop alice -o name          # only the IDs")]
 pub struct SessionLs {
     /// The user
     #[arg(value_parser = user())]
     pub user: String,
 }
+
+/// List the namespaces that have sessions
+///
+/// This needs permission to read the prefix /web-sessions/.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure session namespaces
+  tenure session namespaces -o name")]
+pub struct SessionNamespaces {}
 
 /// Sessions without a user cannot be listed.
 fn user() -> clap::builder::NonEmptyStringValueParser {

@@ -1,17 +1,20 @@
 //! `tenure session`: manages web sessions, which hold the logins of a website's users. They are unrelated to the sessions that hold
 //! locks.
 
-use std::time::Duration;
+use std::{
+    io::{self, IsTerminal},
+    time::Duration,
+};
 
 use anyhow::Result;
 use tenure_agent::{
-    reports::sessions::describe,
+    reports::sessions::{describe, namespaces},
     web_session::{Content, SessionId, Token, WebSession, WebSessionError, WebSessions},
 };
 use tenure_client::Client;
 
 use crate::{
-    cli::{self, Session, SessionEnd},
+    cli::{self, Session, SessionCommand, SessionEnd},
     duration::show,
     exit::Failure,
     input,
@@ -19,19 +22,29 @@ use crate::{
     view,
 };
 
-pub async fn session(client: &Client, command: Session, out: &mut Out) -> Result<()> {
-    let sessions = WebSessions::new(client.clone());
+pub async fn session(client: &Client, Session { namespace, command }: Session, out: &mut Out) -> Result<()> {
+    // Scripts may treat any text on standard error as a failure.
+    if namespace.is_none() && !matches!(command, SessionCommand::Namespaces(_)) && io::stderr().is_terminal()
+    {
+        print::warn(
+            "no namespace given, so this uses the sessions that all applications without one share; set --namespace or TENURE_SESSION_NAMESPACE",
+        );
+    }
+    let sessions = match namespace {
+        Some(namespace) => WebSessions::with_namespace(client.clone(), &namespace).map_err(failed)?,
+        None => WebSessions::new(client.clone()),
+    };
     match command {
-        Session::Create(args) => {
+        SessionCommand::Create(args) => {
             let cli::SessionCreate { user, data, idle, lifetime } = args;
             let created = sessions.create(Content { user, idle, data }, lifetime).await.map_err(failed)?;
             print_token(client, created, out).await
         }
-        Session::Get(args) => {
+        SessionCommand::Get(args) => {
             let session = find(&sessions, args.session).await?;
             print_one(client, session, out).await
         }
-        Session::Set(args) => {
+        SessionCommand::Set(args) => {
             let session = find(&sessions, args.session).await?;
             let id = session.id;
             let change = |content: &mut Content| {
@@ -41,34 +54,35 @@ pub async fn session(client: &Client, command: Session, out: &mut Out) -> Result
             let changed = sessions.change(session, change).await.map_err(failed)?;
             print_one(client, changed.ok_or_else(|| ended(id))?, out).await
         }
-        Session::Touch(args) => {
+        SessionCommand::Touch(args) => {
             let session = find(&sessions, args.session).await?;
             // The first touch of a process is sent at once.
             sessions.touch(&session).await.map_err(failed)?;
             print_one(client, session, out).await
         }
-        Session::Rotate(args) => {
+        SessionCommand::Rotate(args) => {
             let session = find(&sessions, args.session).await?;
             let id = session.id;
             let rotated = sessions.rotate(session).await.map_err(failed)?;
             print_token(client, rotated.ok_or_else(|| ended(id))?, out).await
         }
-        Session::End(SessionEnd { user: Some(user), .. }) => {
+        SessionCommand::End(SessionEnd { user: Some(user), .. }) => {
             let count = sessions.end_all(&user).await.map_err(failed)?;
             let sessions = if count == 1 { "session" } else { "sessions" };
             print_end(count, &format!("ended {count} {sessions} of {}", shown(user.as_bytes())), out)
         }
-        Session::End(args) => {
+        SessionCommand::End(args) => {
             let id = given(args.session)?;
             if !sessions.end(id).await.map_err(failed)? {
                 return Err(ended(id));
             }
             print_end(1, &format!("ended session {id}"), out)
         }
-        Session::Ls(args) => {
+        SessionCommand::Ls(args) => {
             let sessions = sessions.of_user(&args.user).await.map_err(failed)?;
             print(&describe(client, sessions).await?, out)
         }
+        SessionCommand::Namespaces(_) => print_namespaces(&namespaces(client, None, usize::MAX).await?, out),
     }
 }
 
@@ -160,6 +174,18 @@ fn row(session: &view::WebSession) -> Vec<String> {
     // JSON escapes control characters.
     let data = serde_json::to_string(&session.data).unwrap_or_default();
     vec![session.id.clone(), user, left, idle, session.created_at.clone(), data]
+}
+
+fn print_namespaces(namespaces: &[view::SessionNamespace], out: &mut Out) -> Result<()> {
+    match out.format() {
+        Format::Table => {
+            let rows: Vec<_> =
+                namespaces.iter().map(|one| vec![one.name.clone(), one.session_count.to_string()]).collect();
+            Ok(out.table(&["NAMESPACE", "SESSIONS"], &rows)?)
+        }
+        Format::Name => Ok(namespaces.iter().try_for_each(|one| out.line(&one.name))?),
+        Format::Json | Format::Yaml => out.document(&namespaces),
+    }
 }
 
 fn print_end(count: usize, text: &str, out: &mut Out) -> Result<()> {

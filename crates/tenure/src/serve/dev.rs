@@ -71,7 +71,7 @@ To explore the demo:
   tenure lease ls --ended                      the leases of indexer@node-3, which crashes while it holds a lock
   tenure cron ls                               a job that runs every ten seconds, and sometimes fails
   tenure config get shop-production            configuration with history and an override
-  tenure session ls alice                      web sessions
+  tenure session ls alice --namespace shop     web sessions
   tenure watch -p shop/                        plain keys, and carts with short leases
 A sample client restarts if you revoke its lease or break its lock. The demo skips a part whose name is in use.
 With --data-dir, its configuration sets, its job, a maintenance record and some keys under shop/ remain.

@@ -63,7 +63,7 @@ pub(in crate::serve) async fn metrics(Call { agent, .. }: Call) -> Result<Respon
     let age = agent.catalog.age(None).await.map_or(f64::NAN, |age| age.as_secs_f64());
     let (own_count, missing_count) = agent.local.counts();
     let listed_count = agent.catalog.list().instances().count();
-    let session_count = agent.cached_sessions.get().map_or(0, |cache| cache.session_count());
+    let session_count = agent.sessions.cached_count();
     let gauges = [
         ("cluster_available", "1 if the cluster answers and has a leader.", f64::from(is_available)),
         ("list_age_seconds", "Time since the cluster last confirmed the service list.", age),

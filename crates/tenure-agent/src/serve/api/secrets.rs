@@ -9,7 +9,7 @@ use crate::{
         problem::{Problem, Result},
     },
     view,
-    web_session::PREFIXES,
+    web_session::keys::PREFIXES,
 };
 
 #[derive(Clone, Copy)]

@@ -1,4 +1,6 @@
 //! The HTTP routes for web sessions. Those under `/session` act on the session whose token is in the request.
+//!
+//! Each handler serves two routes: one below `/namespaces/{namespace}`, and one for sessions without a namespace.
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use tenure_client::Reason;
 use tokio::time::timeout;
 
 use crate::{
-    reports::sessions::describe,
+    reports::sessions::{describe, namespaces},
     serve::{
         context::Context,
         fields::Fields,
@@ -19,12 +21,12 @@ use crate::{
             access::bearer,
             call::{Builder, Call, Response, empty, header_text, json},
             live,
-            pages::Paging,
+            pages::{Page, Paging},
         },
         problem::{Problem, Result},
     },
     view,
-    web_session::{Content, DATA_BYTES_MAX, SessionId, Token, WebSession, WebSessionError},
+    web_session::{Content, DATA_BYTES_MAX, SessionId, Token, WebSession, WebSessionError, WebSessions},
 };
 
 /// JSON can have spaces and escapes that are not stored.
@@ -36,7 +38,23 @@ const TOKENS_MAX: usize = 4;
 /// A visitor waits for each check, so all its requests together get only the time for a failover.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
 
+pub(in crate::serve) async fn list_namespaces(call: Call) -> Result<Response> {
+    let Paging { limit, start } = Paging::of(&call.query)?;
+    let after = (!start.is_empty()).then(|| String::from_utf8_lossy(&start).into_owned());
+    live::respond(&call, move |agent| {
+        let after = after.clone();
+        async move {
+            let mut rows = namespaces(&agent.client, after.as_deref(), limit + 1).await?;
+            let next = if rows.len() > limit { rows[limit - 1].name.clone() } else { String::new() };
+            rows.truncate(limit);
+            Ok(Page::new(rows, next.as_bytes()))
+        }
+    })
+    .await
+}
+
 pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
+    let store = store(&call)?;
     let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);
     let content = Content {
         user: fields.or_default("user")?,
@@ -45,19 +63,20 @@ pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
     };
     let lifetime = fields.duration("lifetime")?.filter(|lifetime| !lifetime.is_zero());
     fields.finish()?;
-    let (token, session) = call.agent.sessions.create(content, lifetime).await?;
+    let (token, session) = store.create(content, lifetime).await?;
     Ok(show(&call.agent, session, Some(token)).await?.with_status(StatusCode::CREATED))
 }
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
+    let store = store(&call)?;
     let user = call.query.required("user")?.to_owned();
     let paging = Paging::of(&call.query)?;
     live::respond(&call, move |agent| {
+        let store = store.clone();
         let user = user.clone();
         let paging = paging.clone();
         async move {
-            let page =
-                paging.cut(agent.sessions.of_user(&user).await?, |session| session.id.to_string().into());
+            let page = paging.cut(store.of_user(&user).await?, |session| session.id.to_string().into());
             Ok(page.with_rows(describe(&agent.client, page.rows.clone()).await?))
         }
     })
@@ -65,43 +84,55 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn end_all(call: Call) -> Result<Response> {
+    let store = store(&call)?;
     let user = call.query.required("user")?;
-    let agent = &call.agent;
-    let sessions = agent.sessions.of_user(user).await.unwrap_or_default();
-    let count = agent.sessions.end_all(user).await?;
-    sessions.iter().for_each(|session| forget(agent, session.id));
+    let sessions = store.of_user(user).await.unwrap_or_default();
+    let count = store.end_all(user).await?;
+    sessions.iter().for_each(|session| call.agent.sessions.forget(&store, session.id));
     Ok(json(&view::EndedSessions::new(count)))
 }
 
-pub(in crate::serve) async fn end_by_id(call: Call) -> Result<Response> {
-    let id = call.path[0].parse().map_err(Problem::invalid)?;
-    end_these(&call.agent, &[id], Problem::not_found(format!("session {id} has ended, or never existed")))
-        .await
+pub(in crate::serve) async fn end_by_id(mut call: Call) -> Result<Response> {
+    let id = call.path.pop().expect("the route ends with it").parse().map_err(Problem::invalid)?;
+    end_these(
+        &call.agent,
+        &store(&call)?,
+        &[id],
+        Problem::not_found(format!("session {id} has ended, or never existed")),
+    )
+    .await
 }
 
 pub(in crate::serve) async fn end(call: Call) -> Result<Response> {
-    end_these(&call.agent, &given(&call)?, ended()).await
+    end_these(&call.agent, &store(&call)?, &given(&call)?, ended()).await
 }
 
-async fn end_these(agent: &Context, ids: &[SessionId], if_missing: Problem) -> Result<Response> {
+async fn end_these(
+    agent: &Context,
+    store: &WebSessions,
+    ids: &[SessionId],
+    if_missing: Problem,
+) -> Result<Response> {
     let mut count = 0;
     for id in ids {
-        count += usize::from(agent.sessions.end(*id).await?);
-        forget(agent, *id);
+        count += usize::from(store.end(*id).await?);
+        agent.sessions.forget(store, *id);
     }
     if count > 0 { Ok(json(&view::EndedSessions::new(count))) } else { Err(if_missing) }
 }
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
+    let store = store(&call)?;
     let touches = call.query.switch("touch")?;
-    let session = find(&call).await?;
+    let session = find(&call, &store).await?;
     if touches {
-        call.agent.sessions.touch(&session).await?;
+        store.touch(&session).await?;
     }
     show(&call.agent, session, None).await
 }
 
 pub(in crate::serve) async fn change(mut call: Call) -> Result<Response> {
+    let store = store(&call)?;
     let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);
     let (user, idle): (Option<String>, _) = (fields.optional("user")?, fields.duration("idle")?);
     let patch: Map<String, Value> = fields.or_default("data")?;
@@ -113,28 +144,30 @@ pub(in crate::serve) async fn change(mut call: Call) -> Result<Response> {
             content.user.clone_from(user);
         }
     };
-    let session = call.agent.sessions.change(find(&call).await?, change).await?.ok_or_else(ended)?;
-    forget(&call.agent, session.id);
+    let session = store.change(find(&call, &store).await?, change).await?.ok_or_else(ended)?;
+    call.agent.sessions.forget(&store, session.id);
     show(&call.agent, session, None).await
 }
 
 pub(in crate::serve) async fn rotate(call: Call) -> Result<Response> {
-    let old = find(&call).await?;
+    let store = store(&call)?;
+    let old = find(&call, &store).await?;
     let old_id = old.id;
-    let (token, session) = call.agent.sessions.rotate(old).await?.ok_or_else(ended)?;
-    forget(&call.agent, old_id);
+    let (token, session) = store.rotate(old).await?.ok_or_else(ended)?;
+    call.agent.sessions.forget(&store, old_id);
     show(&call.agent, session, Some(token)).await
 }
 
 /// Proxies pass the body of a refusal on to the visitor, so it has no details.
 pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
+    let store = store(&call)?;
     let refusal = || {
         empty()
             .with_status(StatusCode::UNAUTHORIZED)
             .with(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
     };
     let Ok(ids) = given(&call) else { return Ok(refusal()) };
-    let checked = timeout(CHECK_TIME_MAX, first_with_user(&call.agent, ids)).await;
+    let checked = timeout(CHECK_TIME_MAX, first_with_user(&call.agent, &store, ids)).await;
     if let Ok(Err(WebSessionError::Client(error))) = &checked
         && matches!(
             error.reason(),
@@ -159,15 +192,21 @@ pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
 /// A visitor who has not signed in must not pass.
 async fn first_with_user(
     agent: &Context,
+    store: &WebSessions,
     ids: Vec<SessionId>,
 ) -> Result<Option<WebSession>, WebSessionError> {
-    let cache = agent.session_cache().await?;
     for id in ids {
-        if let Some(session) = cache.check(id).await?.filter(|session| !session.content.user.is_empty()) {
+        if let Some(session) =
+            agent.sessions.check(store, id).await?.filter(|session| !session.content.user.is_empty())
+        {
             return Ok(Some(session));
         }
     }
     Ok(None)
+}
+
+fn store(call: &Call) -> Result<WebSessions> {
+    Ok(call.agent.sessions.store(call.path.first().map(String::as_str))?)
 }
 
 /// The IDs of the sessions whose tokens are in the request. The website may use `Authorization` for something else.
@@ -192,9 +231,9 @@ fn given(call: &Call) -> Result<Vec<SessionId>> {
     Ok(ids)
 }
 
-async fn find(call: &Call) -> Result<WebSession> {
+async fn find(call: &Call, store: &WebSessions) -> Result<WebSession> {
     for id in given(call)? {
-        if let Some(session) = call.agent.sessions.get(id).await? {
+        if let Some(session) = store.get(id).await? {
             return Ok(session);
         }
     }
@@ -203,13 +242,6 @@ async fn find(call: &Call) -> Result<WebSession> {
 
 fn ended() -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "the session has ended, or never existed")
-}
-
-/// Removes a changed session from this agent's cache. Other agents learn of the change through their watches.
-fn forget(agent: &Context, id: SessionId) {
-    if let Some(cache) = agent.cached_sessions.get() {
-        cache.forget(id);
-    }
 }
 
 async fn show(agent: &Context, session: WebSession, token: Option<Token>) -> Result<Response> {

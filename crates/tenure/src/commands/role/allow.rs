@@ -73,7 +73,8 @@ async fn needed(client: &Client, features: &Features, access: Type) -> Result<Pe
 }
 
 fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
-    let Features { service, config, job, lock, election, sessions, consul, list: _ } = features;
+    let Features { service, config, job, lock, election, session_namespace, sessions, consul, list: _ } =
+        features;
     let mut keys = Vec::new();
     for name in service {
         keys.extend(services::key_ranges(Some(name))?);
@@ -86,6 +87,9 @@ fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
     }
     for name in lock.iter().chain(election) {
         keys.extend(lock_key_ranges(name.as_encoded_bytes()));
+    }
+    for name in session_namespace {
+        keys.push(web_session::namespace_key_range(name)?);
     }
     if *sessions {
         keys.extend(web_session::key_ranges());

@@ -26,7 +26,7 @@ pub fn start(programs: &mut Programs) -> Result<()> {
 }
 
 async fn browse(program_run: ProgramRun, user: &str, device: &str) -> Result<Crash> {
-    let sessions = WebSessions::new(program_run.client);
+    let sessions = WebSessions::with_namespace(program_run.client, "shop")?;
     let data = Map::from_iter([("device".to_owned(), device.into()), ("page".to_owned(), PAGES[0].into())]);
     let (token, _) =
         sessions.create(Content { user: user.to_owned(), idle: IDLE, data }, Some(LIFETIME)).await?;

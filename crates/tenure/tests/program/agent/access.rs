@@ -190,6 +190,23 @@ fn the_read_token_sees_no_keys_of_web_sessions() {
 }
 
 #[test]
+fn the_read_token_sees_no_keys_of_a_namespace() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &[]);
+    let session = agent
+        .request("POST", "/api/v1/namespaces/shop/sessions")
+        .json(&json!({"user": "alice"}))
+        .send()
+        .json();
+    let read = |path: &str| agent.anonymous("GET", path).header("Tenure-Token", &agent.token("read")).send();
+    for path in ["/api/v1/keys", &format!("/api/v1/leases/{}", session["lease"].as_str().expect("a lease"))] {
+        assert!(agent.get(path).text().contains("alice"), "{path}");
+        assert!(!read(path).ok().text().contains("/web-sessions/"), "{path}");
+    }
+    read("/api/v1/keys?prefix=/web-sessions/shop/").fails(403, "web sessions");
+}
+
+#[test]
 fn tokens_are_private_files_that_survive_a_restart_or_are_given() {
     let server = Server::start();
     let given = server.file("token");

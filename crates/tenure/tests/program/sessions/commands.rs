@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Endpoints, Server, run_with_input};
+use crate::harness::{Endpoints, Server, TENURE, program, run_with_input, skip, succeeds};
 
 /// Returns the exit code, the output and the errors of a `session` command.
 fn run(server: &Server, arguments: &[&str], input: &str) -> (Option<i32>, String, String) {
@@ -95,4 +95,44 @@ fn an_unreachable_cluster_is_not_an_ended_session() {
     assert!(code == Some(69) && out.is_empty(), "{code:?} {said}");
     server.restart();
     assert!(done(&server, &["get"], &token).contains("  alice  "));
+}
+
+#[test]
+fn commands_see_only_their_namespace() {
+    let server = Server::start_open(&[]);
+    let token = done(&server, &["create", "alice", "--namespace", "shop"], "");
+    let code = |variable: &str, arguments: &[&str]| {
+        let mut command = server.command(&[&["session"], arguments].concat());
+        command.env("TENURE_SESSION_NAMESPACE", variable);
+        run_with_input(command, &token).0
+    };
+    assert_eq!(code("shop", &["get"]), Some(0));
+    assert_eq!(code("wiki", &["end"]), Some(3));
+    assert_eq!(code("wiki", &["get", "--namespace", "shop"]), Some(0));
+    assert_eq!(code("wiki", &["--namespace", "shop", "get"]), Some(0));
+    assert_eq!(code("", &["get"]), Some(2));
+    assert_eq!(run(&server, &["get"], &token).0, Some(3));
+    assert_eq!(json(&server, &["namespaces"], ""), json!([{"name": "shop", "session_count": 1}]));
+    for arguments in
+        [["session", "ls", "alice", "--namespace=a/b"], ["role", "allow", "app", "--session-namespace="]]
+    {
+        let (code, _, said) = run_with_input(server.command(&arguments), "");
+        assert!(code == Some(2) && said.contains("invalid namespace"), "{said}");
+    }
+}
+
+#[test]
+fn only_a_terminal_gets_the_warning_about_a_missing_namespace() {
+    if !succeeds(&["script", "-qec", "true", "/dev/null"]) {
+        return skip("it needs script(1)");
+    }
+    let server = Server::start_open(&[]);
+    assert_eq!(run(&server, &["ls", "alice"], "").2, "");
+    for (arguments, warns) in
+        [("ls alice", true), ("ls alice --namespace shop", false), ("namespaces", false)]
+    {
+        let line = format!("{TENURE} --endpoints {} session {arguments}", server.endpoints());
+        let (code, shown, _) = run_with_input(program("script", &["-qec", &line, "/dev/null"]), "");
+        assert_eq!((code, shown.contains("no namespace")), (Some(0), warns), "{shown}");
+    }
 }

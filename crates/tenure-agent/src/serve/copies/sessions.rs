@@ -1,0 +1,188 @@
+//! The agent's web sessions in all namespaces, and the caches from which it answers the checks of proxies.
+//!
+//! Each namespace has its own cache, because permissions and strict caches apply to prefixes. A check needs none of the agent's tokens, and
+//! can name any namespace. So a namespace gets its cache only after a check has found a session in it.
+
+use std::{
+    collections::BTreeMap,
+    mem,
+    sync::{Arc, Mutex, MutexGuard, Once, PoisonError},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use tenure_client::Client;
+use tokio::{
+    sync::OnceCell,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    serve::settings::Settings,
+    web_session::{CachedSessions, SessionId, WebSession, WebSessionError, WebSessions, keys::NAMESPACES},
+};
+
+/// Each cache costs memory, a watch, and several requests per second. Checks in further namespaces read from the cluster.
+const CACHED_NAMESPACES_MAX: usize = 32;
+
+/// At the limit, a cache that is unused for this long makes room for another.
+const UNUSED_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// How long a stopping agent tries to release the leases of its caches.
+const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Empty until the cache has started. After a failure, each check tries again.
+type CacheCell = Arc<OnceCell<CachedSessions>>;
+
+pub(in crate::serve) struct Sessions {
+    without_namespace: WebSessions,
+    no_namespace_warning: Once,
+    cache_without_namespace: CacheCell,
+    namespaces: Mutex<BTreeMap<String, CachedNamespace>>,
+    /// The holder of the caches' leases, if they are strict.
+    strict_holder: Option<String>,
+    max_stale: Duration,
+    cache_bytes_max: usize,
+}
+
+struct CachedNamespace {
+    cache: CacheCell,
+    was_used: bool,
+}
+
+impl Sessions {
+    pub(in crate::serve) fn new(client: Client, settings: &Settings, node: &str) -> Sessions {
+        Sessions {
+            without_namespace: WebSessions::without_namespace(client),
+            no_namespace_warning: Once::new(),
+            cache_without_namespace: CacheCell::default(),
+            namespaces: Mutex::default(),
+            strict_holder: settings.strict_sessions.then(|| format!("agent {node}")),
+            max_stale: settings.session_max_stale,
+            cache_bytes_max: settings.session_cache_bytes_max,
+        }
+    }
+
+    /// The store for a request.
+    pub(in crate::serve) fn store(&self, namespace: Option<&str>) -> Result<WebSessions, WebSessionError> {
+        if let Some(namespace) = namespace {
+            return self.without_namespace.in_namespace(namespace);
+        }
+        self.no_namespace_warning.call_once(|| {
+            tracing::warn!(
+                "a caller uses web sessions with no namespace, so other applications without one share its logins; use the routes below /api/v1/namespaces/NAME/"
+            );
+        });
+        Ok(self.without_namespace.clone())
+    }
+
+    /// Returns a session, and touches it in the background.
+    pub(in crate::serve) async fn check(
+        &self,
+        store: &WebSessions,
+        id: SessionId,
+    ) -> Result<Option<WebSession>, WebSessionError> {
+        let cache = match self.use_cache(store) {
+            Some(cache) => cache,
+            None => {
+                let Some(session) = store.get(id).await? else { return Ok(None) };
+                let Some(cache) = store.namespace().and_then(|name| self.add_cache(name)) else {
+                    store.touch_without_waiting(&session);
+                    return Ok(Some(session));
+                };
+                cache
+            }
+        };
+        self.start(&cache, store).await?.check(id).await
+    }
+
+    /// Removes a changed session from this agent's cache. Other agents learn of the change through their watches.
+    pub(in crate::serve) fn forget(&self, store: &WebSessions, id: SessionId) {
+        if let Some(cache) = self.use_cache(store).as_deref().and_then(OnceCell::get) {
+            cache.forget(id);
+        }
+    }
+
+    pub(in crate::serve) fn cached_count(&self) -> usize {
+        self.started().iter().map(CachedSessions::session_count).sum()
+    }
+
+    /// Starts the strict cache for sessions without a namespace, so that a problem is logged before a visitor meets it. A failure is
+    /// expected if the cluster is set up for namespaces instead.
+    pub(in crate::serve) async fn start_early(self: Arc<Self>, client: Client) {
+        let Err(error) = self.start(&self.cache_without_namespace, &self.without_namespace).await else {
+            return;
+        };
+        let allowed = client.cache_prefixes().await.unwrap_or_default();
+        if !allowed.iter().any(|allowed| allowed.prefix.starts_with(NAMESPACES.as_bytes())) {
+            tracing::warn!(
+                %error,
+                "the strict cache of sessions has not started, so checks of sessions fail; a namespace needs `tenure cache allow {NAMESPACES}NAME/sessions/`"
+            );
+        }
+    }
+
+    pub(in crate::serve) async fn keep_evicting(self: Arc<Self>) {
+        loop {
+            sleep(UNUSED_TIME_MAX).await;
+            let mut namespaces = self.namespaces();
+            let has_room = namespaces.len() < CACHED_NAMESPACES_MAX;
+            namespaces.retain(|_, namespace| mem::take(&mut namespace.was_used) || has_room);
+        }
+    }
+
+    /// Sends pending touches, and releases the leases of strict caches. Otherwise, logouts would wait until these have expired.
+    pub(in crate::serve) async fn close(&self) {
+        let releases = join_all(self.started().into_iter().map(CachedSessions::close));
+        // The stores of all namespaces share their touches.
+        let (flushed, _) = tokio::join!(self.without_namespace.flush(), timeout(RELEASE_TIME_MAX, releases));
+        if let Err(error) = flushed {
+            tracing::warn!(%error, "cannot renew recently used web sessions, so they may end early");
+        }
+    }
+
+    fn use_cache(&self, store: &WebSessions) -> Option<CacheCell> {
+        let Some(name) = store.namespace() else { return Some(Arc::clone(&self.cache_without_namespace)) };
+        let mut namespaces = self.namespaces();
+        let namespace = namespaces.get_mut(name)?;
+        namespace.was_used = true;
+        Some(Arc::clone(&namespace.cache))
+    }
+
+    /// Returns `None` if there is no room.
+    fn add_cache(&self, name: &str) -> Option<CacheCell> {
+        let mut namespaces = self.namespaces();
+        if namespaces.len() == CACHED_NAMESPACES_MAX {
+            return None;
+        }
+        let new = CachedNamespace { cache: CacheCell::default(), was_used: true };
+        Some(Arc::clone(&namespaces.entry(name.to_owned()).or_insert(new).cache))
+    }
+
+    async fn start<'a>(
+        &self,
+        cache: &'a CacheCell,
+        store: &WebSessions,
+    ) -> Result<&'a CachedSessions, WebSessionError> {
+        let start = || {
+            Box::pin(async move {
+                match &self.strict_holder {
+                    Some(holder) => store.cached_strictly(holder.clone(), self.cache_bytes_max).await,
+                    None => store.cached(self.max_stale, self.cache_bytes_max).await,
+                }
+            })
+        };
+        cache.get_or_try_init(start).await
+    }
+
+    fn started(&self) -> Vec<CachedSessions> {
+        let namespaces = self.namespaces();
+        let all =
+            namespaces.values().map(|namespace| &namespace.cache).chain([&self.cache_without_namespace]);
+        all.filter_map(|cache| cache.get().cloned()).collect()
+    }
+
+    fn namespaces(&self) -> MutexGuard<'_, BTreeMap<String, CachedNamespace>> {
+        self.namespaces.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

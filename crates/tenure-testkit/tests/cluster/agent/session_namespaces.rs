@@ -1,0 +1,180 @@
+//! The agent's routes and caches for namespaces of web sessions.
+
+use futures_util::future::join_all;
+use serde_json::json;
+use tenure_agent::web_session::namespace_key_range;
+use tenure_client::Put;
+use tenure_client::leases::ListRequest;
+use tenure_testkit::{Reply, Request, TestAgent, TestCluster, eventually, simulate};
+use tokio::time::sleep;
+
+use super::{HOUR, SECOND};
+use crate::clients::call_count;
+
+const PLAIN: &str = "/api/v1";
+const SHOP: &str = "/api/v1/namespaces/shop";
+const WIKI: &str = "/api/v1/namespaces/wiki";
+
+/// Returns its token.
+async fn create(agent: &TestAgent, base: &str) -> String {
+    let created =
+        agent.request("POST", &format!("{base}/sessions")).json(&json!({"user": "ann"})).send().await;
+    created.json()["token"].as_str().expect("a token").to_owned()
+}
+
+fn own(agent: &TestAgent, method: &str, base: &str, token: &str) -> Request {
+    agent.request(method, &format!("{base}/session")).header("Cookie", &format!("session={token}"))
+}
+
+async fn check(agent: &TestAgent, base: &str, token: &str) -> Reply {
+    agent
+        .request("GET", &format!("{base}/session/check"))
+        .header("Cookie", &format!("session={token}"))
+        .send()
+        .await
+}
+
+#[test]
+fn a_token_works_only_on_the_routes_of_its_namespace() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        for base in [SHOP, WIKI, PLAIN] {
+            let token = create(&agent, base).await;
+            let id = check(&agent, base, &token).await.ok().header("Tenure-Session").unwrap().to_owned();
+            for other in [SHOP, WIKI, PLAIN].into_iter().filter(|other| *other != base) {
+                assert_eq!(check(&agent, other, &token).await.status, 401);
+                for method in ["GET", "PATCH", "DELETE"] {
+                    own(&agent, method, other, &token).send().await.fails(401, "has ended");
+                }
+                agent.delete(&format!("{other}/sessions/{id}")).await.fails(404, "has ended");
+                assert_eq!(agent.delete(&format!("{other}/sessions?user=ann")).await.json()["ended"], 0);
+            }
+            assert_eq!(agent.get(&format!("{base}/sessions?user=ann")).await.json()[0]["id"], id);
+            agent.delete(&format!("{base}/sessions/{id}")).await.ok();
+            assert_eq!(check(&agent, base, &token).await.status, 401);
+        }
+        assert_eq!(cluster.log("a").matches("no namespace").count(), 1);
+        let token = create(&agent, PLAIN).await;
+        check(&agent, "/api/v1/namespaces/a%2Fb", &token).await.fails(400, "invalid namespace");
+        assert!([400, 404].contains(&check(&agent, "/api/v1/namespaces/", &token).await.status));
+    });
+}
+
+#[test]
+fn namespaces_are_listed_in_pages_without_foreign_keys() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        for base in [SHOP, SHOP, WIKI, PLAIN, "/api/v1/namespaces/shop-eu"] {
+            create(&agent, base).await;
+        }
+        for key in ["", "/", "shop", "a b/sessions/1", "other/key"] {
+            cluster.admin().put(Put::new(format!("/web-sessions/{key}"), "")).await.unwrap();
+        }
+        let first = agent.get("/api/v1/namespaces?limit=1").await;
+        let rest = agent
+            .get(&format!("/api/v1/namespaces?limit=2&page={}", first.header("Tenure-Next-Page").unwrap()))
+            .await;
+        assert_eq!(rest.header("Tenure-Next-Page"), None);
+        assert_eq!(first.json(), json!([{"name": "shop-eu", "session_count": 1}]));
+        assert_eq!(
+            rest.json(),
+            json!([{"name": "shop", "session_count": 2}, {"name": "wiki", "session_count": 1}])
+        );
+    });
+}
+
+#[test]
+fn only_a_limited_number_of_real_namespaces_have_caches() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent_with("a", |settings| settings.session_max_stale = HOUR).await;
+        for number in 0..32 {
+            let base = format!("{WIKI}{number}");
+            let token = create(&agent, &base).await;
+            assert_eq!(check(&agent, &format!("{base}-unknown"), &token).await.status, 401);
+            check(&agent, &base, &token).await.ok();
+        }
+        let token = create(&agent, SHOP).await;
+        check(&agent, SHOP, &token).await.ok();
+        assert_eq!(agent.metric("cached_sessions").await, 32.0);
+        sleep(120 * SECOND).await;
+        check(&agent, SHOP, &token).await.ok();
+        assert_eq!(agent.metric("cached_sessions").await, 1.0);
+    });
+}
+
+#[test]
+fn a_limited_agent_checks_its_namespace_strictly() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let login = cluster.add_user("ann", [namespace_key_range("shop").unwrap()]).await;
+        let start = |host| cluster.agent_as(host, login.clone(), |settings| settings.strict_sessions = true);
+        let a = start("a").await;
+        let token = create(&a, SHOP).await;
+        check(&a, WIKI, &token).await.fails(503, "may not read web sessions");
+        check(&a, SHOP, &token).await.fails(503, "tenure cache allow /web-sessions/shop/sessions/");
+        cluster.admin().allow_caches("/web-sessions/shop/sessions/").await.unwrap();
+        check(&a, SHOP, &token).await.ok();
+        let b = start("b").await;
+        check(&b, SHOP, &token).await.ok();
+        assert!(!cluster.log("b").contains("namespace"), "it has no reason to warn");
+
+        // The second logout finds no session, but must also wait for the agent that is cut off.
+        cluster.partition("b");
+        let first = own(&a, "DELETE", SHOP, &token).start();
+        eventually("the session is deleted", async || {
+            own(&a, "GET", SHOP, &token).send().await.status == 401
+        })
+        .await;
+        own(&a, "DELETE", SHOP, &token).send().await.fails(401, "has ended");
+        assert_eq!(check(&b, SHOP, &token).await.status, 503);
+        first.reply().await.ok();
+
+        a.stop().await;
+        let of_a = ListRequest { holder: "agent a".to_owned(), ..ListRequest::default() };
+        assert_eq!(cluster.admin().list_leases(of_a).await.unwrap().leases, []);
+    });
+}
+
+#[test]
+fn concurrent_patches_need_one_write_each() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let token = create(&agent, SHOP).await;
+        cluster.delay("a", SECOND / 100);
+        let patch = async |entry: u32| {
+            own(&agent, "PATCH", SHOP, &token)
+                .json(&json!({"data": {entry.to_string(): 1}}))
+                .send()
+                .await
+                .ok()
+        };
+        patch(0).await;
+        let before = call_count(&cluster, "Txn").await;
+        join_all((1..=50).map(&patch)).await;
+        assert_eq!(call_count(&cluster, "Txn").await, before + 50);
+        assert_eq!(
+            own(&agent, "GET", SHOP, &token).send().await.json()["data"].as_object().unwrap().len(),
+            51
+        );
+    });
+}
+
+#[test]
+fn a_stopping_agent_sends_its_pending_touches() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let a = cluster.agent("a").await;
+        let b = cluster.agent("b").await;
+        let token = create(&a, SHOP).await;
+        let left_ms = async || own(&b, "GET", SHOP, &token).send().await.json()["left_ms"].as_u64().unwrap();
+        sleep(10 * SECOND).await;
+        check(&a, SHOP, &token).await.ok();
+        let before = left_ms().await;
+        a.stop().await;
+        assert!(left_ms().await > before + 9000);
+    });
+}
