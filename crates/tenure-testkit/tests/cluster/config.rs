@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::json;
-use tenure_agent::config::{Author, ConfigSet, Latest, Reader};
+use tenure_agent::config::{Author, ConfigSet, Latest, Reader, key_ranges};
 use tenure_agent::cron::{Job, Missed, Schedule};
 use tenure_client::Options;
 use tenure_testkit::{LONG_TIMEOUT, TestCluster, eventually, simulate};
@@ -107,5 +107,24 @@ fn an_outage_is_reported_once() {
         })
         .await;
         assert!(reports <= 1, "{reports} reports");
+    });
+}
+
+#[test]
+fn a_reader_with_a_password_starts_from_its_copy_and_logs_in_later() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        set_workers(&cluster, 8).await;
+        let login = cluster.add_user("ann", key_ranges(Some("shop")).unwrap()).await;
+        let copy = PathBuf::from("copy.json");
+        for cut_off in [TestCluster::refuse, TestCluster::partition] {
+            fs::write(&copy, r#"{"workers": 4}"#).unwrap();
+            let client = cluster.client("a").with_login(login.clone()).unwrap();
+            cut_off(&cluster, "a");
+            let mut reader = ConfigSet::new(&client, "shop").unwrap().follow(Some(&copy)).await.unwrap();
+            assert_eq!(reader.latest().items["workers"], 4);
+            cluster.heal("a");
+            assert_eq!(wait(&mut reader, |latest| latest.problem().is_none()).await.items["workers"], 8);
+        }
     });
 }

@@ -285,8 +285,9 @@ pub struct ConfigExport {
 ///
 /// While the cluster is unreachable, nothing changes. If the set changes while the command runs, the command runs once more.
 ///
-/// At the start, this command exits if the cluster is unreachable or the set does not exist. After that, it reports each problem and
-/// continues. If the set is deleted or damaged, the file keeps the last version.
+/// At the start, this command exits if the set does not exist or the login is refused. It also exits if the cluster is unreachable, unless
+/// the file exists and is not empty. After that, it reports each problem and continues. If the set is deleted or damaged, the file keeps
+/// the last version.
 ///
 /// Only the owner can read a new file. An existing file keeps its owner and mode. The file is replaced atomically. If that is impossible,
 /// for example because it is mounted into a container, it is written in place, and a reader can see parts of two versions.

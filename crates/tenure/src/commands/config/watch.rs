@@ -3,7 +3,7 @@
 mod file;
 mod reload;
 
-use std::{sync::Arc, time::Duration};
+use std::{fs, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use tenure_agent::config::{
@@ -26,13 +26,16 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Result<()> {
     let cli::ConfigWatch { set, file, format, command } = args;
+    let has_copy = file
+        .as_ref()
+        .is_some_and(|path| fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0));
     let mut file = match file {
         Some(path) => Some(ConfigFile::new(file_format(format, Some(&path))?, path)),
         None => None,
     };
     print::notes::detach()?;
     let mut unreadable = Problem::new("the set can be read again");
-    let mut reader = follow(&ConfigSet::new(client, set)?, &mut unreadable).await?;
+    let mut reader = follow(&ConfigSet::new(client, set)?, has_copy, &mut unreadable).await?;
     // Signals are caught only for a command. Otherwise they end this process directly, even while standard output is blocked.
     let mut reload = if command.is_empty() { None } else { Some(Reload::new(command, file.as_ref())?) };
     let mut seen = None::<Arc<Items>>;
@@ -73,17 +76,24 @@ pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Re
 }
 
 /// Waits for a version that can be read. But an unreachable cluster, an unknown set or a missing permission at the very start is most
-/// likely a mistake in the setup.
-async fn follow(set: &ConfigSet, unreadable: &mut Problem) -> Result<Reader, ConfigError> {
+/// likely a mistake in the setup. Only a copy in the file shows that the cluster was reachable before.
+async fn follow(set: &ConfigSet, has_copy: bool, unreadable: &mut Problem) -> Result<Reader, ConfigError> {
+    let mut has_found_set = false;
     loop {
         match set.follow(None).await {
             Ok(reader) => return Ok(reader),
+            Err(ConfigError::Client(error)) if has_copy && error.is_transient() => {
+                unreadable.set(Some(format!("continuing with the existing file ({error})")));
+            }
             Err(
                 error @ (ConfigError::Client(_) | ConfigError::NoSet(_) | ConfigError::ParentDenied { .. }),
-            ) if !unreadable.exists() => {
+            ) if !has_found_set => {
                 return Err(error);
             }
-            Err(error) => unreadable.set(Some(format!("waiting for the next version ({error})"))),
+            Err(error) => {
+                has_found_set = true;
+                unreadable.set(Some(format!("waiting for the next version ({error})")));
+            }
         }
         sleep(CHECK_PAUSE).await;
     }

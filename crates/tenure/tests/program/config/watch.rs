@@ -48,6 +48,27 @@ fn a_restarted_watcher_repeats_only_a_failed_command() {
 }
 
 #[test]
+fn a_watcher_starts_during_an_outage_only_with_a_saved_file() {
+    let mut server = start();
+    server.kill();
+    assert!(!watch(&server, &LOAD).wait().success());
+    fs::write(server.file("shop.env"), "").expect("a file");
+    assert!(!watch(&server, &LOAD).wait().success());
+    fs::write(server.file("shop.env"), "workers=2\n").expect("a file");
+    let watcher = watch(&server, &LOAD);
+    let mut of_missing_set = Process::start(
+        server.command(&["config", "watch", "common", "--file", "shop.env"]).current_dir(server.file("")),
+    );
+    for process in [&watcher, &of_missing_set] {
+        process.stderr.wait_for("continuing with the existing file");
+    }
+    wait_for_text(&server, "shop.env", "workers=2\n");
+    server.restart();
+    wait_for_text(&server, "loaded", "workers=4\n");
+    assert_eq!(of_missing_set.wait().code(), Some(3));
+}
+
+#[test]
 fn a_missing_command_is_repeated_until_it_exists() {
     let server = start();
     let watcher = watch(&server, &["./sh", LOAD[1], LOAD[2]]);
