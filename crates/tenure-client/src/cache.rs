@@ -37,6 +37,7 @@ use crate::{
     error::{ClientError, Reason},
     kv::{Get, KeyRange},
     lock::local_queue::LocalQueues,
+    panics::log,
     watch::{Notice, Watch, Watcher},
 };
 
@@ -429,7 +430,7 @@ impl Mirror {
                 error = self.keep_fresh() => error.to_string(),
                 () = self.is_outdated.notified() => "the data may have been replaced".to_owned(),
             };
-            tracing::debug!(prefix = ?self.prefix, %why, "the cache reads all keys again");
+            log!(debug, prefix = ?self.prefix, %why, "the cache reads all keys again");
             watcher = loop {
                 match self.load().await {
                     Ok(watcher) => break watcher,
@@ -474,11 +475,16 @@ impl Mirror {
     }
 
     /// Fails if the cluster's data was replaced while the watch was disconnected. A server that restarts without its data keeps its cluster
-    /// ID, and may soon have a higher revision, so this compares keys. A strict cache needs no check, because it loses its lease. A partial
-    /// cache has too few keys to compare, so it always starts again.
+    /// ID, and may soon have a higher revision, so this compares keys. A strict cache then loses its lease, but its followers
+    /// still need the new data. A partial cache has too few keys to compare, so it starts again unless it is strict.
     async fn check_history(&self, has_resumed: bool) -> Result<(), ClientError> {
         let is_partial = self.copy.borrow().is_partial;
-        if self.is_strict || (is_partial && !has_resumed) {
+        let needs_check = match (self.is_strict, is_partial) {
+            (false, false) => true,
+            (true, true) => false,
+            _ => has_resumed,
+        };
+        if !needs_check {
             return Ok(());
         }
         if is_partial {

@@ -47,6 +47,7 @@ use tonic::{Request, metadata::MetadataValue, transport::Channel};
 use self::endpoint::Endpoint;
 use crate::{
     error::ClientError,
+    panics::log,
     pending_children::PendingChildren,
     tls::{Certificates, Tls},
 };
@@ -389,7 +390,7 @@ impl Client {
                 Ok(link) => return Ok(self.slot().current.get_or_insert(link).clone()),
                 Err(why) => {
                     let name = &shared.endpoints[(next + step) % count].name;
-                    tracing::debug!(endpoint = name, why, "cannot connect");
+                    log!(debug, endpoint = name, why, "cannot connect");
                     tried.push((step, name.clone(), why));
                 }
             }

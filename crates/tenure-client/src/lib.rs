@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | hold locks and keys as long as this process runs | [`Session`], from [`Client::session`] | yes |
 //! | take a lock, a shared lock or a permit | [`Session::lock`] | yes |
-//! | work while this process leads, or see who leads | [`SessionOptions::lead`], [`LockRequest::run`], [`Client::observe`] | yes |
+//! | work while this process leads, or see who leads | [`SessionOptions::lead_until`], [`LockRequest::run`], [`Client::observe`] | yes |
 //! | read and write keys | [`Client::get`], [`Client::put`], [`Client::delete`], [`Client::txn`] | yes |
 //! | follow changes of keys, or keep a copy of them | [`Client::watch`], [`Client::cache`] | yes |
 //! | keep a copy that is never out of date | [`CacheOptions::strict`] | no |
@@ -64,6 +64,7 @@ mod lease_watch;
 pub mod leases;
 mod lock;
 mod os;
+mod panics;
 mod pending_children;
 mod program_name;
 mod renew;
@@ -86,6 +87,7 @@ pub use lock::{
     Lock, LockError, LockRequest,
     break_lock::BrokenLock,
     election::Observer,
+    leader_loop::StopSignal,
     queue::{LockQueue, lock_key_ranges, oldest_claim},
     session::{Session, SessionOptions, SessionState},
 };

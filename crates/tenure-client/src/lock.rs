@@ -6,10 +6,14 @@
 pub(crate) mod break_lock;
 mod claim;
 pub(crate) mod election;
+mod entry;
+pub(crate) mod leader_loop;
 pub(crate) mod local_queue;
 mod orphans;
+mod permits;
 pub(crate) mod queue;
 mod queue_slot;
+mod scope;
 pub(crate) mod session;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -20,7 +24,7 @@ use tokio::time;
 
 use self::{
     claim::{Claim, Failure, PAUSE},
-    queue::{Mode, number},
+    queue::{LockQueue, Mode, number},
     queue_slot::QueueSlot,
     session::{Session, SessionState},
 };
@@ -42,7 +46,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// [`LockRequest::try_acquire`] would have had to wait.
+    /// [`LockRequest::try_acquire`] or [`Lock::upgrade`] would have had to wait.
     #[error("the lock is held by someone else")]
     Held,
     /// The lock was not acquired within the time given to [`LockRequest::wait`].
@@ -51,7 +55,7 @@ pub enum LockError {
     /// The session was lost, or the key of the lock was deleted.
     #[error("{0}")]
     Lost(Loss),
-    /// The semaphore exists with another number of permits. [`Session::resize`] changes the number.
+    /// The semaphore has another number of permits, and never had the requested one. [`Session::resize`] changes the number.
     #[error("the semaphore has {permits} permits, not {asked}")]
     OtherPermits {
         /// The number that the semaphore has.
@@ -89,9 +93,20 @@ pub enum LockError {
         /// The kind that was requested.
         asked: &'static str,
     },
-    /// [`Lock::share`] was called on a lock that is re-entered or inherited.
+    /// [`Lock::share`] or [`Lock::upgrade`] was called on a lock that is re-entered or inherited.
     #[error("this is not possible while the lock is re-entered")]
     Reentered,
+    /// [`LockRequest::ephemeral`] was called without [`LockRequest::permits`].
+    #[error("only a semaphore can be ephemeral; set its number of permits")]
+    EphemeralWithoutPermits,
+    /// [`Lock::upgrade`] was called on a permit of a semaphore.
+    #[error("only a shared lock can be upgraded")]
+    NotShared,
+    /// The work of [`LockRequest::run`] or of a leader loop asked for a lock that its own lock excludes, without a time limit.
+    #[error(
+        "the caller runs under this lock, and would wait for itself; make the outer lock exclusive, and use `reenter`"
+    )]
+    Deadlock,
 }
 
 impl LockError {
@@ -115,6 +130,7 @@ pub struct LockRequest {
     names: Vec<Bytes>,
     mode: Mode,
     permits: usize,
+    is_ephemeral: bool,
     value: Bytes,
     wait: Option<Duration>,
 }
@@ -130,6 +146,7 @@ impl Session {
             names: vec![name.into()],
             mode: Mode::Exclusive,
             permits: 1,
+            is_ephemeral: false,
             value: Bytes::new(),
             wait: None,
         }
@@ -153,7 +170,8 @@ impl LockRequest {
     }
 
     /// Makes the lock a semaphore that up to `permits` requests can hold. The first request sets the number, and others must use the same.
-    /// [`Session::resize`] changes it. The request also waits for earlier exclusive and shared requests.
+    /// [`Session::resize`] changes it. Requests with an earlier number then still work, and the new number applies to them. The request
+    /// also waits for earlier exclusive and shared requests.
     ///
     /// # Panics
     ///
@@ -162,6 +180,15 @@ impl LockRequest {
         assert!(permits > 0, "a semaphore without permits can never be acquired");
         self.mode = Mode::Permits;
         self.permits = permits;
+        self
+    }
+
+    /// Makes a [semaphore](LockRequest::permits) leave no key when it is idle. Use this for many names, such as one for each customer.
+    ///
+    /// The number of permits is not stored, so [`Session::resize`] has no effect. The request waits for all earlier ones that have another
+    /// number or are not ephemeral.
+    pub fn ephemeral(mut self) -> LockRequest {
+        self.is_ephemeral = true;
         self
     }
 
@@ -180,22 +207,26 @@ impl LockRequest {
     /// Waits for the lock. Dropping the future gives up the place in the queue.
     ///
     /// It waits through outages as long as the session lasts. If its key is deleted, it queues again.
-    pub async fn acquire(self) -> Result<Lock, LockError> {
+    pub async fn acquire(mut self) -> Result<Lock, LockError> {
+        self.resolve_mode()?;
+        if self.wait.is_none() && scope::excludes(self.session.id(), &self.names, self.mode) {
+            return Err(LockError::Deadlock);
+        }
         let Some(wait) = self.wait else { return self.held_or_lost().await };
         time::timeout(wait, self.held_or_lost()).await.unwrap_or(Err(LockError::TimedOut(wait)))
     }
 
     /// Acquires the lock if it is available now. Fails with [`LockError::Held`] instead of waiting.
-    pub async fn try_acquire(self) -> Result<Lock, LockError> {
-        let entry_guards = self.session.entry_queues().acquire(&self.names).await;
-        self.check_permits().await?;
+    pub async fn try_acquire(mut self) -> Result<Lock, LockError> {
+        self.resolve_mode()?;
+        let entry_guard = self.wait_for_entry().await?;
         if self.mode == Mode::Exclusive && self.session.use_queues().try_acquire(&self.names).is_none() {
             return Err(LockError::Held);
         }
         let slot = QueueSlot::take(&self.session, &self.names).await?.ok_or(LockError::Held)?;
         let claim = Claim::new(self.session.clone(), self.names, self.mode, slot);
-        let claim = claim.enter_if_free(self.value, self.permits).await?.ok_or(LockError::Held)?;
-        drop(entry_guards);
+        let claim = claim.enter_if_free(self.value, entry_guard.permits).await?.ok_or(LockError::Held)?;
+        drop(entry_guard);
         match claim.is_first().await {
             Ok(true) => Ok(Lock(Arc::new(claim))),
             Ok(false) => {
@@ -209,7 +240,7 @@ impl LockRequest {
     /// Enters a lock again that the caller holds, without waiting. It is released when `outer` and all re-entered locks are.
     ///
     /// This asks the cluster whether `outer` is still held. The result has its token, names, value and mode. An exclusive lock allows
-    /// any request. A shared lock or a permit allows only a request of the same kind.
+    /// any request. A shared lock or a permit allows only a request of the same kind; see [`Lock::upgrade`].
     ///
     /// ```no_run
     /// # async fn demo(session: tenure_client::Session) -> Result<(), tenure_client::LockError> {
@@ -218,7 +249,8 @@ impl LockRequest {
     /// inner.release().await?; // `outer` is still held
     /// # Ok(()) }
     /// ```
-    pub async fn reenter(self, outer: &Lock) -> Result<Lock, LockError> {
+    pub async fn reenter(mut self, outer: &Lock) -> Result<Lock, LockError> {
+        self.resolve_mode()?;
         let claim = &outer.0;
         if self.session.id() != claim.session.id()
             || !self.names.iter().all(|name| claim.names.contains(name))
@@ -234,7 +266,8 @@ impl LockRequest {
     ///
     /// First [resume](crate::SessionOptions::resume) its session, and [detach](Session::detach) a clone, so that this process does not
     /// revoke the lease.
-    pub async fn inherit(self, token: i64) -> Result<Lock, LockError> {
+    pub async fn inherit(mut self, token: i64) -> Result<Lock, LockError> {
+        self.resolve_mode()?;
         let mut mode = self.mode;
         let mut lease = self.session.id();
         for name in &self.names {
@@ -242,7 +275,10 @@ impl LockRequest {
             let is_own = |own: &&KeyValue| {
                 own.create_revision == token && own.key == claim_key(name, LeaseId(own.lease))
             };
-            let own = queue.holders().iter().find(is_own).ok_or(LockError::NotHeld)?;
+            let own = queue.places().iter().find(is_own).ok_or(LockError::NotHeld)?;
+            if !queue.holders().contains(own) && !self.may_be_surplus_holder(name, &queue, token).await? {
+                return Err(LockError::NotHeld);
+            }
             mode = Mode::of(own);
             lease = LeaseId(own.lease);
             if lease != self.session.id() && !self.is_child(lease).await? {
@@ -251,6 +287,39 @@ impl LockRequest {
         }
         self.check_reentry(mode).await?;
         Ok(Lock(Arc::new(Claim::inherited(self.session, lease, self.names, mode, token))))
+    }
+
+    /// Combines the options, which the program can set in any order.
+    fn resolve_mode(&mut self) -> Result<(), LockError> {
+        if self.is_ephemeral {
+            if self.mode != Mode::Permits {
+                return Err(LockError::EphemeralWithoutPermits);
+            }
+            self.mode = Mode::Ephemeral(self.permits);
+        }
+        Ok(())
+    }
+
+    /// Holders keep their permits when the number decreases, but then look like waiters. Only a holder passes its token on.
+    async fn may_be_surplus_holder(
+        &self,
+        name: &Bytes,
+        queue: &LockQueue,
+        token: i64,
+    ) -> Result<bool, ClientError> {
+        if queue
+            .places()
+            .iter()
+            .any(|claim| claim.create_revision <= token && Mode::of(claim) != Mode::Permits)
+        {
+            return Ok(false);
+        }
+        Ok(self
+            .session
+            .client()
+            .stored_permits(name)
+            .await?
+            .is_some_and(|stored| stored.mod_revision > token))
     }
 
     /// Whether the lease has the deadline of the session.
@@ -266,14 +335,17 @@ impl LockRequest {
     /// Fails unless a lock that is held in this mode excludes everyone whom this request must exclude.
     async fn check_reentry(&self, held: Mode) -> Result<(), LockError> {
         if held != Mode::Exclusive && held != self.mode {
-            return Err(LockError::OtherMode { held: held.name(), asked: self.mode.name() });
+            return Err(match (held, self.mode) {
+                (Mode::Ephemeral(permits), Mode::Ephemeral(asked)) => {
+                    LockError::OtherPermits { permits, asked }
+                }
+                _ => LockError::OtherMode { held: held.name(), asked: self.mode.name() },
+            });
         }
         if held == Mode::Permits {
             for name in &self.names {
-                let permits = self.session.client().permits_of(name.clone()).await?;
-                if permits != self.permits {
-                    return Err(LockError::OtherPermits { permits, asked: self.permits });
-                }
+                let stored = self.session.client().stored_permits(name).await?;
+                self.check_permits(queue::permits(stored.as_ref()), stored.as_ref()).await?;
             }
         }
         match self.session.state() {
@@ -311,7 +383,11 @@ impl LockRequest {
                 // Queue again, behind the chosen candidate.
                 Err(Failure::PassedOver) => {}
                 // The number of permits may have been deleted with the claim.
-                Err(Failure::Gone) => self.check_permits().await?,
+                Err(Failure::Gone) => {
+                    for name in &self.names {
+                        Box::pin(self.ensure_permits(name)).await?;
+                    }
+                }
                 Err(failure) => return Err(failed(failure, &self.session)),
             }
             claim = if claim.lease() == self.session.id() {
@@ -326,36 +402,45 @@ impl LockRequest {
 
     async fn enter(&self) -> Result<Claim, LockError> {
         let LockRequest { session, names, mode, value, .. } = self;
-        let mut entry_guards = session.entry_queues().acquire(names).await;
-        self.check_permits().await?;
+        let mut entry_guard = Some(self.wait_for_entry().await?);
         let slot = match QueueSlot::take(session, names).await? {
             Some(slot) => slot,
             None => {
-                entry_guards.clear();
+                drop(entry_guard.take());
                 QueueSlot::wait_for_session(session, names).await
             }
         };
         Ok(Claim::new(session.clone(), names.clone(), *mode, slot).enter(value.clone()).await?)
     }
 
-    /// Stores the number of permits of a new semaphore, or fails if it has another number. The key with the number outlives the holders.
-    async fn check_permits(&self) -> Result<(), LockError> {
+    /// Returns the number of permits that applies. It stores that of a new semaphore, in a key that outlives the holders.
+    async fn ensure_permits(&self, name: &Bytes) -> Result<usize, LockError> {
         if self.mode != Mode::Permits {
+            return Ok(self.permits);
+        }
+        let txn = Txn::new()
+            .when(Compare::create_revision(name.clone()).equal(0))
+            .then(Put::new(name.clone(), self.permits.to_string()))
+            .otherwise(Get::key(name.clone()));
+        let response = self.session.client().txn_by(Rules::WRITE_WITH_ID, txn).await?;
+        let stored = records(&response, 0).first();
+        let permits = stored.map_or(self.permits, |stored| number(stored).unwrap_or_default());
+        self.check_permits(permits, stored).await?;
+        Ok(permits)
+    }
+
+    /// Fails unless this request has the current number of permits, or an earlier value of the key that stores it.
+    async fn check_permits(&self, permits: usize, stored: Option<&KeyValue>) -> Result<(), LockError> {
+        let asked = self.permits;
+        if permits == asked {
             return Ok(());
         }
-        let asked = self.permits;
-        for key in &self.names {
-            let txn = Txn::new()
-                .when(Compare::create_revision(key.clone()).equal(0))
-                .then(Put::new(key.clone(), asked.to_string()))
-                .otherwise(Get::key(key.clone()));
-            let response = self.session.client().txn_by(Rules::WRITE_WITH_ID, txn).await?;
-            match records(&response, 0).first().map(|kv| number(kv).unwrap_or_default()) {
-                Some(permits) if permits != asked => return Err(LockError::OtherPermits { permits, asked }),
-                _ => {}
-            }
+        if let Some(stored) = stored
+            && self.session.earlier_permits().include(self.session.client(), stored, asked).await?
+        {
+            return Ok(());
         }
-        Ok(())
+        Err(LockError::OtherPermits { permits, asked })
     }
 }
 
@@ -443,12 +528,32 @@ impl Lock {
         Ok(None)
     }
 
-    /// Makes an exclusive lock shared without releasing it in between. The reverse is impossible, because two holders could wait for
-    /// each other. It fails while the lock is re-entered, because the other holder relies on it.
+    /// Makes an exclusive lock shared without releasing it in between. It fails while the lock is re-entered, because the other holder
+    /// relies on it.
     pub async fn share(&mut self) -> Result<(), LockError> {
-        let session = self.0.session.clone();
-        let claim = Arc::get_mut(&mut self.0).filter(|claim| !claim.is_inherited());
-        claim.ok_or(LockError::Reentered)?.share().await.map_err(|failure| failed(failure, &session))
+        let claim = self.sole_claim()?;
+        claim.share().await.map_err(|failure| failed(failure, &claim.session))
+    }
+
+    /// Makes a shared lock exclusive without releasing it in between. It keeps its token, and stays ahead of all waiters.
+    ///
+    /// If others hold the lock too, this fails with [`LockError::Held`], and the lock stays shared. It never waits, because two holders
+    /// could wait for each other. It also fails while the lock is re-entered.
+    pub async fn upgrade(&mut self) -> Result<(), LockError> {
+        match self.0.mode {
+            Mode::Exclusive => Ok(()),
+            Mode::Permits | Mode::Ephemeral(_) => Err(LockError::NotShared),
+            Mode::Shared => {
+                let claim = self.sole_claim()?;
+                let is_upgraded = claim.upgrade().await.map_err(|failure| failed(failure, &claim.session))?;
+                if is_upgraded { Ok(()) } else { Err(LockError::Held) }
+            }
+        }
+    }
+
+    /// The claim, if no other `Lock` relies on it.
+    fn sole_claim(&mut self) -> Result<&mut Claim, LockError> {
+        Arc::get_mut(&mut self.0).filter(|claim| !claim.is_inherited()).ok_or(LockError::Reentered)
     }
 
     /// Releases the lock, unless it is still [re-entered](LockRequest::reenter). First stop the work that it protects.

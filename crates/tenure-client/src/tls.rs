@@ -19,7 +19,7 @@ use tokio_rustls::rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::error::reason::words::NO_TRUSTED_CAS;
+use crate::{error::reason::words::NO_TRUSTED_CAS, panics::log};
 
 pub use pem::Pem;
 
@@ -106,7 +106,7 @@ impl Tls {
             Ok(loaded) => *last = loaded,
             Err(error) if last.error.as_ref() == Some(&error) => {}
             Err(error) => {
-                tracing::warn!("the changed TLS files are not used: {error}");
+                log!(warn, "the changed TLS files are not used: {error}");
                 last.error = Some(error);
             }
         }

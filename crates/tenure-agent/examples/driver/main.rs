@@ -1,5 +1,6 @@
 //! Lets the scenarios that test all client libraries drive this one. `clients/scenarios/README.md` has the protocol.
 
+mod leaders;
 mod recipes;
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
@@ -17,7 +18,7 @@ use tokio::{
 };
 use tonic::Code;
 
-use self::recipes::Recipes;
+use self::{leaders::Leaders, recipes::Recipes};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), ClientError> {
@@ -29,6 +30,7 @@ async fn main() -> Result<(), ClientError> {
         locks: Locks::default(),
         leases: HashMap::new(),
         cache: None,
+        leaders: Leaders::default(),
     };
     LocalSet::new().run_until(serve(driver)).await;
     Ok(())
@@ -51,8 +53,11 @@ async fn serve(mut driver: Driver) {
     }
 }
 
+fn flag(name: &str) -> Option<String> {
+    std::env::args().skip_while(|word| word != name).nth(1)
+}
+
 fn connect() -> Result<Client, ClientError> {
-    let flag = |name: &str| std::env::args().skip_while(|word| word != name).nth(1);
     let endpoints = flag("--endpoints").unwrap_or_default();
     let client = match flag("--cacert") {
         Some(ca) => {
@@ -113,6 +118,7 @@ struct Driver {
     locks: Locks,
     leases: HashMap<i64, AnyGrant>,
     cache: Option<Cache>,
+    leaders: Leaders,
     recipes: Recipes,
 }
 
@@ -138,6 +144,21 @@ impl Driver {
                     }
                 });
             }
+            "readers" => {
+                let read = |_| self.request(command).shared().acquire();
+                let readers: JoinSet<_> =
+                    (0..command["count"].as_u64().unwrap_or_default()).map(read).collect();
+                for lock in readers.join_all().await {
+                    self.locks.push(name.clone(), lock?);
+                }
+            }
+            "resize" => {
+                self.session().resize(name, command["permits"].as_u64().unwrap_or_default() as usize).await?
+            }
+            "lead" => {
+                self.leaders.start(self.client.session("driver").ttl(time("ttl_ms")), name, time("linger_ms"))
+            }
+            "shutdown" => self.shut_down().await,
             "reenter" => {
                 let lock = self.request(command).reenter(&self.locks.top(&name)).await?;
                 return Ok(self.locks.push(name, lock));
@@ -216,6 +237,18 @@ impl Driver {
         Ok(json!({}))
     }
 
+    /// What closing a client does in the other libraries. Leases that cannot be released expire.
+    async fn shut_down(&mut self) {
+        self.leaders.shut_down().await;
+        let _ = self.recipes.flush().await;
+        if let Some(cache) = self.cache.clone() {
+            let _ = cache.close().await;
+        }
+        if let Some(session) = self.session.clone() {
+            let _ = session.close().await;
+        }
+    }
+
     fn session(&self) -> &Session {
         self.session.as_ref().expect("it was opened")
     }
@@ -234,6 +267,9 @@ impl Driver {
         }
         if let Some(permits) = command["permits"].as_u64() {
             request = request.permits(permits as usize);
+        }
+        if command["ephemeral"] == true {
+            request = request.ephemeral();
         }
         if command["shared"] == true { request.shared() } else { request }
     }
@@ -374,6 +410,7 @@ impl From<LockError> for Failure {
         match error {
             LockError::Client(error) => error.into(),
             LockError::TimedOut(_) => Failure("timeout", error.to_string()),
+            LockError::EphemeralWithoutPermits => Failure("invalid", error.to_string()),
             LockError::Lost(_) => Failure("lost", error.to_string()),
             _ => Failure("other", error.to_string()),
         }

@@ -15,7 +15,7 @@ const JOURNAL_LEN_MIN: usize = 1000;
 /// Reports the changes of a cache; see [`Cache::follow`]. It keeps the cache running, and never contacts the server.
 #[must_use = "it reports nothing until `take` is called"]
 pub struct CacheFollower {
-    _cache: Cache,
+    cache: Cache,
     copy: watch::Receiver<Copy>,
     /// The end of the journal at the last update. `None` before the first one.
     position: Option<u64>,
@@ -31,6 +31,9 @@ pub struct CacheUpdate {
     pub deleted: Vec<Bytes>,
     /// `written` has all keys, and replaces all earlier updates.
     pub is_complete: bool,
+    /// The cache is strict, but has no valid lease for its copy. So acknowledged writes may be missing until a later update. Use
+    /// [`Cache::get`] or [`Cache::list`] for an exact answer.
+    pub lacks_lease: bool,
 }
 
 impl Cache {
@@ -41,7 +44,7 @@ impl Cache {
             copy.journal.is_read = true;
             false
         });
-        CacheFollower { _cache: self.clone(), copy: copy.subscribe(), position: None }
+        CacheFollower { cache: self.clone(), copy: copy.subscribe(), position: None }
     }
 }
 
@@ -57,12 +60,13 @@ impl CacheFollower {
     /// again, or after more changes than it has keys.
     pub fn take(&mut self) -> CacheUpdate {
         let copy = self.copy.borrow();
+        let lacks_lease = self.cache.0.mirror.is_strict && copy.lease_state.until().has_passed();
         let position = self.position.replace(copy.journal.end);
         let Some(changed) = position.and_then(|position| copy.journal.since(position)) else {
             let written = copy.keys.values().filter(|kv| !is_mark(kv)).cloned().collect();
-            return CacheUpdate { written, deleted: Vec::new(), is_complete: true };
+            return CacheUpdate { written, deleted: Vec::new(), is_complete: true, lacks_lease };
         };
-        let mut update = CacheUpdate::default();
+        let mut update = CacheUpdate { lacks_lease, ..CacheUpdate::default() };
         for key in changed {
             match copy.keys.get(key).filter(|kv| !is_mark(kv)) {
                 Some(kv) => update.written.push(kv.clone()),

@@ -24,6 +24,7 @@ use crate::{
     clock::{Deadline, Moment},
     error::ClientError,
     leases::{Granted, NewLease, Renewals, State, ttl_ms},
+    panics::log,
     renew::{RENEWALS_PER_TTL, keep_alive::renew_after},
 };
 
@@ -192,7 +193,7 @@ impl Mirror {
         let granted = self.grant(strict).await;
         match &granted {
             Ok(_) => self.is_outdated.notify_one(),
-            Err(error) => tracing::debug!(prefix = ?self.prefix, %error, "the cache has no lease"),
+            Err(error) => log!(debug, prefix = ?self.prefix, %error, "the cache has no lease"),
         }
         granted.ok()
     }

@@ -16,6 +16,7 @@ use std::{
 use tokio::{sync::watch, task::JoinSet, time};
 
 use super::{Client, activity::Activity, link::Link};
+use crate::panics::log;
 
 /// How often a member is probed while it serves watches. Without events, a watch on a hanging member looks like any other.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,7 +57,7 @@ impl Client {
         }
         match attempts.join_next().await {
             Some(Ok((link, answer))) => {
-                tracing::debug!(endpoint = link.endpoint, "another member answered first");
+                log!(debug, endpoint = link.endpoint, "another member answered first");
                 self.prefer(&link);
                 answer
             }

@@ -6,6 +6,7 @@ use std::{mem, pin::pin, sync::atomic::Ordering, time::Duration};
 use tokio::{runtime, time};
 
 use super::{Client, activity::Activity, link::Link};
+use crate::panics::log;
 
 /// How long a member may be silent during a request, and then during the check whether it still answers. Within these limits, it is
 /// a fraction of the request timeout, so that enough time is left for the other members.
@@ -100,7 +101,7 @@ async fn hangs(link: &Link, silence: Duration, behind: &mut Option<u64>) -> bool
     let before = mem::replace(behind, told.as_ref().ok().and_then(|told| *told.as_ref().ok()?));
     let hangs = told.is_err() || (behind.is_some() && *behind == before);
     if hangs {
-        tracing::debug!(endpoint = link.endpoint, "the member hangs");
+        log!(debug, endpoint = link.endpoint, "the member hangs");
     }
     hangs
 }

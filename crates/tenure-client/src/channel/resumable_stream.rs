@@ -18,7 +18,10 @@ use super::{
     connection_pool::PooledChannel,
     liveness::{Liveness, Step},
 };
-use crate::error::{ClientError, Outcome, Reason};
+use crate::{
+    error::{ClientError, Outcome, Reason},
+    panics::log,
+};
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -291,7 +294,7 @@ impl<P: Position> ResumableStream<P> {
                 is_first
             });
         }
-        tracing::debug!(%error, "the watch continues on a new connection");
+        log!(debug, %error, "the watch continues on a new connection");
         self.last_error = Some(error);
         self.retry_pause = (self.retry_pause * 2).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
         Ok(false)

@@ -10,6 +10,7 @@ use crate::{
     clock::Moment,
     error::ClientError,
     lease::LeaseId,
+    panics::log,
 };
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
@@ -68,7 +69,7 @@ impl Drop for ReleaseOnDrop {
 async fn keep_releasing(client: Client, ids: Vec<LeaseId>, reason: String, until: Moment) {
     let mut pause = RETRY_PAUSE_MIN;
     while let Err(error) = release(&client, &ids, &reason).await {
-        tracing::debug!(%error, leases = ids.len(), "release failed");
+        log!(debug, %error, leases = ids.len(), "release failed");
         if !may_succeed_later(&error) || Moment::now() >= until {
             return;
         }

@@ -6,7 +6,7 @@ use std::{collections::HashSet, mem};
 use tokio::time;
 
 use super::{LEASES_PER_REQUEST_MAX, ListRequest, wire_ids};
-use crate::{channel::Client, error::ClientError, lease::LeaseId, pending_children::Child};
+use crate::{channel::Client, error::ClientError, lease::LeaseId, panics::log, pending_children::Child};
 
 const SWEEP_INTERVAL: time::Duration = time::Duration::from_secs(2);
 
@@ -33,7 +33,7 @@ async fn keep_sweeping(client: Client) {
         // Each child may have another parent.
         for children in children.chunks(LEASES_PER_REQUEST_MAX / 2) {
             if let Err(error) = sweep(&client, children).await {
-                tracing::debug!(%error, "cannot check for children that came back");
+                log!(debug, %error, "cannot check for children that came back");
             }
         }
     }

@@ -4,6 +4,8 @@
 //! revision, which is also the fencing token. etcd's clients use the same keys, so all clients share one queue. A waiter reads the queue
 //! again when its own key or a key that blocks it changes, and every few seconds.
 
+mod conversion;
+
 use std::{collections::HashSet, mem, ops::Range, time::Duration};
 
 use bytes::Bytes;
@@ -14,9 +16,7 @@ use tenure_proto::{
 use tokio::{runtime, task::JoinSet, time};
 
 use super::{
-    queue::{
-        Mode, PERMITTED, SHARED, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits,
-    },
+    queue::{Mode, PERMITTED, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits},
     queue_slot::{QueueSlot, UseGuards},
     session::Session,
 };
@@ -132,11 +132,7 @@ impl Claim {
     }
 
     async fn enter_with_retries(mut self, value: Bytes, mut entry: Entry) -> Result<Claim, ClientError> {
-        let value = match self.mode {
-            Mode::Exclusive => value,
-            Mode::Shared => SHARED.into(),
-            Mode::Permits => PERMITTED.into(),
-        };
+        let value = self.mode.value().unwrap_or(value);
         loop {
             let entered = self.try_enter(&value, entry).await;
             if entered.as_ref().is_err_and(ClientError::is_permission_denied) {
@@ -217,8 +213,10 @@ impl Claim {
             && existing.iter().all(|kv| kv.create_revision == token && Mode::of(kv) == self.mode)
             && self.session.used_tokens().adopt(&self.names, token)
         {
-            let update = self.keys().fold(Txn::new(), |txn, key| {
-                txn.when(Compare::create_revision(key.clone()).equal(token)).then(put(key))
+            // A late copy of this request must not undo an upgrade.
+            let update = existing.iter().fold(Txn::new(), |txn, kv| {
+                txn.when(Compare::mod_revision(kv.key.clone()).equal(kv.mod_revision))
+                    .then(put(kv.key.clone()))
             });
             let is_kept = client.txn_by(Rules::WRITE_WITH_ID, update).await?.succeeded;
             return Ok(if is_kept { Attempt::Entered { token } } else { Attempt::Again });
@@ -231,8 +229,8 @@ impl Claim {
     /// Whether this claim would have to wait behind these keys. Those of `RWMutex` cause an error later.
     fn is_blocked_by(&self, name: &[u8], ahead: &[KeyValue], permits: usize) -> bool {
         let mut claims = ahead.iter().filter(|key| is_in_queue(name, key) && !is_of_rw_mutex(name, &key.key));
-        (self.mode == Mode::Permits && claims.clone().count() >= permits)
-            || claims.any(|other| self.is_exclusive() || Mode::of(other) != self.mode)
+        claims.clone().count() >= self.mode.holder_count_max(permits)
+            || claims.any(|other| Mode::of(other) != self.mode)
     }
 
     fn keys(&self) -> impl Iterator<Item = Bytes> {
@@ -277,9 +275,8 @@ impl Claim {
     async fn blocker(&self) -> Result<Option<Blocker>, Failure> {
         let response = self.ahead().await?;
         for (at, name) in self.names.iter().enumerate() {
-            let ahead: Vec<_> =
-                records(&response, 2 * at).iter().filter(|key| is_in_queue(name, key)).collect();
-            let setting = records(&response, 2 * at + 1).first();
+            let ahead: Vec<_> = records(&response, at).iter().filter(|key| is_in_queue(name, key)).collect();
+            let setting = records(&response, self.names.len() + at).first();
             if let Some(other) = ahead.iter().find(|other| is_of_rw_mutex(name, &other.key)) {
                 return Err(Failure::RwMutex { key: other.key.clone() });
             }
@@ -292,14 +289,14 @@ impl Claim {
         Ok(None)
     }
 
-    /// Reads two things for each name. First, the older keys in its queue, newest first. Second, its *setting*: the chosen next holder of
-    /// an exclusive lock, or the number of permits.
+    /// Reads the older keys in the queue of each name, newest first. Then reads the *setting* of each name: the chosen next holder of an
+    /// exclusive lock, or the number of permits. An ephemeral semaphore has no setting.
     async fn ahead(&self) -> Result<TxnResponse, Failure> {
         // An exclusive claim needs only the key before it, unless that belongs to another lock.
         if self.is_exclusive() {
             let response = self.read_ahead(1).await?;
             let mut names = self.names.iter().enumerate();
-            if names.all(|(at, name)| records(&response, 2 * at).iter().all(|key| is_in_queue(name, key))) {
+            if names.all(|(at, name)| records(&response, at).iter().all(|key| is_in_queue(name, key))) {
                 return Ok(response);
             }
         }
@@ -308,11 +305,19 @@ impl Claim {
 
     /// A limit of 0 reads all older keys.
     async fn read_ahead(&self, limit: i64) -> Result<TxnResponse, Failure> {
-        let txn = self.names.iter().fold(Txn::new(), |txn, name| {
-            let ahead = by_age(name, SortOrder::Descend).created_until(self.token - 1).limit(limit);
-            let setting = if self.is_exclusive() { key_of_chosen(name) } else { name.clone() };
-            txn.then(ahead).then(Get::key(setting))
-        });
+        let ahead =
+            |name: &Bytes| by_age(name, SortOrder::Descend).created_until(self.token - 1).limit(limit);
+        let setting = |name: &Bytes| match self.mode {
+            Mode::Exclusive => Some(Get::key(key_of_chosen(name))),
+            Mode::Shared | Mode::Permits => Some(Get::key(name.clone())),
+            Mode::Ephemeral(_) => None,
+        };
+        let txn = self
+            .names
+            .iter()
+            .map(ahead)
+            .chain(self.names.iter().filter_map(setting))
+            .fold(Txn::new(), Txn::then);
         self.if_claim_exists(txn).await
     }
 
@@ -326,11 +331,8 @@ impl Claim {
         if let Some(other) = ahead.iter().find(|other| self.is_exclusive() || Mode::of(other) != self.mode) {
             return Some((HashSet::from([other.key.clone()]), KeyRange::one(other.key.clone())));
         }
-        if self.mode != Mode::Permits {
-            return None;
-        }
         // These claims would take all permits, until one of them leaves or the number changes.
-        let nearest = ahead.get(..permits(setting))?;
+        let nearest = ahead.get(..self.mode.holder_count_max(permits(setting)))?;
         let keys = nearest.iter().map(|claim| claim.key.clone()).collect();
         Some((keys, KeyRange::prefix(below(name))))
     }
@@ -437,13 +439,6 @@ impl Claim {
             self.if_claim_exists(Txn::new().then(setting).then(own_key)).await?;
             told = chosen;
         }
-    }
-
-    /// Lets others share the lock.
-    pub(crate) async fn share(&mut self) -> Result<(), Failure> {
-        self.set_value(SHARED.into()).await?;
-        self.mode = Mode::Shared;
-        Ok(())
     }
 
     /// Waits until the session is lost or the key is deleted.

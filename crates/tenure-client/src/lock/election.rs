@@ -12,10 +12,10 @@ use tenure_proto::mvccpb::KeyValue;
 use tokio::time;
 
 use super::{
-    Lock, LockError, LockRequest, RETRY_PAUSE,
+    Lock, LockError, LockRequest,
     claim::PAUSE,
     queue::{below, first_holder, is_in_queue},
-    session::SessionOptions,
+    scope,
 };
 use crate::{
     channel::Client,
@@ -28,48 +28,6 @@ impl Client {
     /// Reports who holds a lock, starting with the current holder. A lock with a [value](crate::LockRequest::value) is an election.
     pub fn observe(&self, lock: impl Into<Bytes>) -> Observer {
         Observer { client: self.clone(), lock: lock.into(), last: None, watcher: None }
-    }
-}
-
-impl SessionOptions {
-    /// Runs `work` whenever this process leads the election, until `work` returns. `value` identifies the leader to observers.
-    ///
-    /// The work is stopped as in [`LockRequest::run`]. Then this campaigns again with a new session. It waits through outages, and fails
-    /// only if a retry is useless, for example without a permission. Dropping the future resigns. So does closing the session of the lock:
-    /// work that has not returned by then is stopped, and the result is [`LockError::Lost`].
-    pub async fn lead<T>(
-        self,
-        election: impl Into<Bytes>,
-        value: impl Into<Bytes>,
-        mut work: impl AsyncFnMut(&Lock) -> T,
-    ) -> Result<T, LockError> {
-        let election = election.into();
-        let value = value.into();
-        let mut logged = String::new();
-        loop {
-            let led = match self.clone().open().await {
-                Ok(session) => {
-                    logged.clear();
-                    let led = session.lock(election.clone()).value(value.clone()).run(&mut work).await;
-                    if session.is_closed() {
-                        return led;
-                    }
-                    led
-                }
-                Err(error) => Err(error.into()),
-            };
-            match led {
-                Err(error) if matches!(error, LockError::Lost(_)) || error.is_transient() => {
-                    let error = error.to_string();
-                    if error != logged {
-                        tracing::warn!(?election, error, "campaigning again");
-                        logged = error;
-                    }
-                }
-                led => return led,
-            }
-            time::sleep(RETRY_PAUSE).await;
-        }
     }
 }
 
@@ -87,7 +45,7 @@ impl LockRequest {
             () = lock.session().at_risk() => {
                 Err(LockError::Lost(Loss::Unanswered { id: lock.session().id(), last_error: None }))
             }
-            done = work(&lock) => Ok(done),
+            done = scope::under(&lock.0, work(&lock)) => Ok(done),
         };
         let done = done?;
         match lock.release().await {

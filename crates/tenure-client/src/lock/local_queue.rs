@@ -10,25 +10,25 @@ use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
 /// The tasks that want one name. The mutex of tokio wakes them in FIFO order.
-type LocalQueue = tokio::sync::Mutex<()>;
+pub(crate) type LocalQueue<T> = tokio::sync::Mutex<T>;
 
 /// Held by the task at the front of a queue. Dropping it lets the next task proceed.
-pub(crate) type QueueGuard = OwnedMutexGuard<()>;
+pub(crate) type QueueGuard<T = ()> = OwnedMutexGuard<T>;
 
-/// One queue for each name that is in use.
+/// One queue for each name that is in use. Its tasks share a `T`.
 #[derive(Default)]
-pub(crate) struct LocalQueues(Mutex<Queues>);
+pub(crate) struct LocalQueues<T = ()>(Mutex<Queues<T>>);
 
 #[derive(Default)]
-struct Queues {
-    by_name: HashMap<Bytes, Weak<LocalQueue>>,
+struct Queues<T> {
+    by_name: HashMap<Bytes, Weak<LocalQueue<T>>>,
     /// At this size, unused queues are removed. It is twice the size after the last removal, so each new name pays for two checks.
     len_max: usize,
 }
 
-impl LocalQueues {
+impl<T: Default> LocalQueues<T> {
     /// Waits until the caller is at the front of the queue for each name. The names must be sorted, to prevent deadlocks.
-    pub(crate) async fn acquire(&self, names: &[Bytes]) -> Vec<QueueGuard> {
+    pub(crate) async fn acquire(&self, names: &[Bytes]) -> Vec<QueueGuard<T>> {
         let mut guards = Vec::new();
         for name in names {
             guards.push(self.queue(name).lock_owned().await);
@@ -37,11 +37,11 @@ impl LocalQueues {
     }
 
     /// Does not wait. Returns `None` if another task is in one of the queues.
-    pub(crate) fn try_acquire(&self, names: &[Bytes]) -> Option<Vec<QueueGuard>> {
+    pub(crate) fn try_acquire(&self, names: &[Bytes]) -> Option<Vec<QueueGuard<T>>> {
         names.iter().map(|name| self.queue(name).try_lock_owned().ok()).collect()
     }
 
-    fn queue(&self, name: &Bytes) -> Arc<LocalQueue> {
+    fn queue(&self, name: &Bytes) -> Arc<LocalQueue<T>> {
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Queues { by_name, len_max } = &mut *queues;
         if let Some(queue) = by_name.get(name).and_then(Weak::upgrade) {
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn unused_queues_are_removed_without_checking_all_for_each_new_name() {
-        let queues = LocalQueues::default();
+        let queues = LocalQueues::<()>::default();
         let acquire_one = |name: u32| queues.try_acquire(&[name.to_string().into()]);
         let len = || queues.0.lock().expect("no panic").by_name.len();
         let held: Vec<_> = (0..1000).map(acquire_one).collect();

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use tokio::{task::AbortHandle, time};
 
-use super::local_queue::LocalQueues;
+use super::{entry::Group, local_queue::LocalQueues, permits::EarlierPermits};
 use crate::{
     channel::Client,
     claim_key::{claim_key, deletion},
@@ -34,13 +34,14 @@ const MANY_NAMES: usize = 16;
 pub(crate) struct Owner {
     pub(crate) client: Client,
     pub(crate) id: LeaseId,
-    /// A task holds its guard until it has entered the cluster's queue, so that tasks enter in the order of their calls.
-    pub(crate) entry_queues: LocalQueues,
+    /// Makes tasks enter the cluster's queue in the order of their calls.
+    pub(crate) entry_queues: LocalQueues<Group>,
     /// A task holds its guard while it uses the session's key to wait for the lock or to hold it.
     pub(crate) use_queues: LocalQueues,
     /// Like the previous field, but the guard is held until the key is deleted.
     pub(crate) key_queues: LocalQueues,
     pub(crate) used_tokens: UsedTokens,
+    pub(crate) earlier_permits: EarlierPermits,
 }
 
 /// One task for each name whose claim may be left over. Dropping this value stops them.
@@ -50,6 +51,10 @@ pub(crate) struct Orphans(Mutex<HashMap<Bytes, AbortHandle>>);
 impl Orphans {
     pub(crate) fn are_many(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).len() >= MANY_NAMES
+    }
+
+    pub(crate) fn stop_deleting(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).values().for_each(AbortHandle::abort);
     }
 
     pub(crate) fn expect(&self, owner: &Arc<Owner>, name: &Bytes) {
@@ -71,7 +76,7 @@ impl Orphans {
 
 impl Drop for Orphans {
     fn drop(&mut self) {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner).values().for_each(AbortHandle::abort);
+        self.stop_deleting();
     }
 }
 

@@ -3,7 +3,7 @@
 //! | key | meaning |
 //! |---|---|
 //! | `NAME/LEASE` | a claim: a place in the queue, which is ordered by create revision |
-//! | `NAME` | the number of permits of a semaphore |
+//! | `NAME` | the number of permits of a semaphore, unless it is ephemeral |
 //! | `NAME\0next` | the token of the claim that was chosen as the next holder |
 //! | `NAME\0broken TOKEN` | why the claim with this token was broken |
 //!
@@ -30,6 +30,8 @@ use crate::{
 /// Values of claims that matter to other waiters.
 pub(crate) const SHARED: &[u8] = b"\0shared";
 pub(crate) const PERMITTED: &[u8] = b"\0permitted";
+/// Followed by the number of permits.
+const EPHEMERAL: &str = "\0permitted ";
 
 /// How many reads share a transaction. Servers allow 128 by default.
 const READS_PER_TXN: usize = 50;
@@ -42,6 +44,8 @@ pub(crate) enum Mode {
     Shared,
     /// With other claims of this kind, up to the number of permits.
     Permits,
+    /// With other claims that have the same number in their value, up to that number.
+    Ephemeral(usize),
 }
 
 impl Mode {
@@ -49,7 +53,27 @@ impl Mode {
         match &claim.value[..] {
             SHARED => Mode::Shared,
             PERMITTED => Mode::Permits,
-            _ => Mode::Exclusive,
+            value => ephemeral_permits(value).map_or(Mode::Exclusive, Mode::Ephemeral),
+        }
+    }
+
+    /// The value of such a claim. The program chooses that of an exclusive one.
+    pub(crate) fn value(self) -> Option<Bytes> {
+        match self {
+            Mode::Exclusive => None,
+            Mode::Shared => Some(SHARED.into()),
+            Mode::Permits => Some(PERMITTED.into()),
+            Mode::Ephemeral(permits) => Some(format!("{EPHEMERAL}{permits}").into()),
+        }
+    }
+
+    /// How many such claims can hold a lock whose key `NAME` has this number.
+    pub(crate) fn holder_count_max(self, stored_permits: usize) -> usize {
+        match self {
+            Mode::Exclusive => 1,
+            Mode::Shared => usize::MAX,
+            Mode::Permits => stored_permits,
+            Mode::Ephemeral(permits) => permits,
         }
     }
 
@@ -58,8 +82,15 @@ impl Mode {
             Mode::Exclusive => "an exclusive lock",
             Mode::Shared => "a shared lock",
             Mode::Permits => "a semaphore",
+            Mode::Ephemeral(_) => "an ephemeral semaphore",
         }
     }
+}
+
+/// Clients compare the values of claims, so each number has only one spelling.
+fn ephemeral_permits(value: &[u8]) -> Option<usize> {
+    let digits = str::from_utf8(value).ok()?.strip_prefix(EPHEMERAL)?;
+    digits.parse().ok().filter(|_| !digits.starts_with(['0', '+']))
 }
 
 /// The holders and waiters of a lock; see [`Client::lock_queue`].
@@ -133,11 +164,7 @@ impl LockQueue {
 
     fn holder_count(&self) -> usize {
         let Some(mode) = self.places.first().map(Mode::of) else { return 0 };
-        let count_max = match mode {
-            Mode::Exclusive => 1,
-            Mode::Shared => usize::MAX,
-            Mode::Permits => self.permits,
-        };
+        let count_max = mode.holder_count_max(self.permits);
         self.places.iter().take(count_max).take_while(|claim| Mode::of(claim) == mode).count()
     }
 
@@ -152,7 +179,7 @@ impl Client {
         let lock = lock.into();
         let mut queue = LockQueue::new(lock.clone(), self.get(by_age(&lock, SortOrder::Ascend)).await?);
         if queue.needs_permits() {
-            queue.permits = self.permits_of(lock).await?;
+            queue.permits = permits(self.stored_permits(&lock).await?.as_ref());
         }
         Ok(queue)
     }
@@ -209,8 +236,9 @@ impl Client {
         Ok(first_holder(self, &lock.into()).await?.0)
     }
 
-    pub(crate) async fn permits_of(&self, semaphore: Bytes) -> Result<usize, ClientError> {
-        Ok(permits(self.get(Get::key(semaphore)).await?.kvs.first()))
+    /// The key with the number of permits.
+    pub(crate) async fn stored_permits(&self, semaphore: &Bytes) -> Result<Option<KeyValue>, ClientError> {
+        Ok(self.get(Get::key(semaphore.clone())).await?.kvs.pop())
     }
 }
 
@@ -316,6 +344,17 @@ mod tests {
             for key in [claim_key(other, LeaseId(7)), key_of_chosen(other), key_of_reason(other, 9)] {
                 assert!(!counts(key.clone(), 7), "{key:?}");
             }
+        }
+    }
+
+    #[test]
+    fn a_malformed_ephemeral_claim_is_exclusive() {
+        let mode = |number| {
+            Mode::of(&KeyValue { value: format!("{EPHEMERAL}{number}").into(), ..KeyValue::default() })
+        };
+        assert_eq!(mode("20"), Mode::Ephemeral(20));
+        for number in ["", "0", "02", "+2", "-2", "2 ", "99999999999999999999999"] {
+            assert_eq!(mode(number), Mode::Exclusive, "{number}");
         }
     }
 

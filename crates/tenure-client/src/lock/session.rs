@@ -3,11 +3,13 @@
 
 use std::{
     fmt,
+    future::poll_fn,
     ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    task::Poll,
     time::Duration,
 };
 
@@ -15,8 +17,10 @@ use bytes::Bytes;
 use tokio::{runtime, time};
 
 use super::{
+    entry::Group,
     local_queue::LocalQueues,
     orphans::{Orphans, Owner},
+    permits::EarlierPermits,
 };
 use crate::{
     channel::Client,
@@ -33,6 +37,7 @@ use crate::{
 };
 
 const TTL: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A lease that is renewed until the last clone of this value is dropped. Then it is revoked, which also releases its locks.
 #[derive(Clone)]
@@ -61,6 +66,7 @@ pub struct SessionOptions {
     reserved: bool,
     holder_only: bool,
     grace: Duration,
+    pub(super) close_timeout: Duration,
 }
 
 /// Whether a process can still rely on its session; see [`Session::state`].
@@ -96,6 +102,7 @@ impl Client {
             reserved: false,
             holder_only: false,
             grace: Duration::ZERO,
+            close_timeout: CLOSE_TIMEOUT,
         }
     }
 }
@@ -118,7 +125,7 @@ impl SessionOptions {
     }
 
     /// Renews only while `check` returns true, so that a process that hangs loses its session. `check` must not block. For example, it can
-    /// return whether the process has recently made progress.
+    /// return whether the process has recently made progress. If it panics, the session is lost.
     pub fn while_healthy(mut self, check: impl Fn() -> bool + Send + Sync + 'static) -> SessionOptions {
         self.check = Some(Arc::new(check));
         self
@@ -148,6 +155,12 @@ impl SessionOptions {
     /// later after a crash. etcd has no grace periods.
     pub fn grace(mut self, grace: Duration) -> SessionOptions {
         self.grace = grace;
+        self
+    }
+
+    /// Sets how long [`SessionOptions::lead_until`] waits for work that it has told to stop. The default is 10 s.
+    pub fn close_timeout(mut self, timeout: Duration) -> SessionOptions {
+        self.close_timeout = timeout;
         self
     }
 
@@ -184,6 +197,7 @@ impl SessionOptions {
             use_queues,
             key_queues,
             used_tokens,
+            earlier_permits: EarlierPermits::default(),
         });
         Session(Arc::new(Inner {
             owner,
@@ -263,8 +277,15 @@ impl Session {
             if left.is_zero() {
                 return;
             }
-            // In any case, the state is checked again.
-            let _ = time::timeout(left, hold.changed()).await;
+            // After a pause, the caller can be polled before the timer has fired.
+            let by_clock = poll_fn(|_| if self.is_safe() { Poll::Pending } else { Poll::Ready(()) });
+            tokio::select! {
+                biased;
+                () = by_clock => return,
+                changed = time::timeout(left, hold.changed()) => if matches!(changed, Ok(Err(_))) {
+                    return;
+                },
+            }
         }
     }
 
@@ -324,6 +345,17 @@ impl Session {
         self.id()
     }
 
+    /// Lets the lease expire with its locks, because their work may still run. The session is lost from now on.
+    pub(crate) fn abandon(&self) {
+        self.0.orphans.stop_deleting();
+        self.0.alive.stop();
+    }
+
+    /// Neither at risk nor lost.
+    pub(crate) fn is_safe(&self) -> bool {
+        matches!(self.state(), SessionState::Held { .. })
+    }
+
     pub(crate) fn client(&self) -> &Client {
         &self.0.owner.client
     }
@@ -340,7 +372,7 @@ impl Session {
         Some(NewLease { parent: own.id, holder, reserved, forget: true, ..NewLease::default() })
     }
 
-    pub(crate) fn entry_queues(&self) -> &LocalQueues {
+    pub(crate) fn entry_queues(&self) -> &LocalQueues<Group> {
         &self.0.owner.entry_queues
     }
 
@@ -350,6 +382,10 @@ impl Session {
 
     pub(crate) fn key_queues(&self) -> &LocalQueues {
         &self.0.owner.key_queues
+    }
+
+    pub(crate) fn earlier_permits(&self) -> &EarlierPermits {
+        &self.0.owner.earlier_permits
     }
 
     pub(crate) fn used_tokens(&self) -> &UsedTokens {

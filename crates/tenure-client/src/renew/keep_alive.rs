@@ -8,7 +8,11 @@ use std::{
     fmt,
     ops::RangeInclusive,
     panic::{RefUnwindSafe, UnwindSafe},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
     time::Duration,
 };
 
@@ -31,6 +35,7 @@ use crate::{
     error::ClientError,
     lease::{Grant, LeaseId, Renewed},
     leases::Granted,
+    panics::{contain, log},
 };
 
 /// A lease is at risk when only this fraction of its TTL is left. Holders of locks then stop their work.
@@ -104,6 +109,8 @@ pub struct KeepAlive {
     refusal: Refusal,
     last: Arc<Notify>,
     task: AbortHandle,
+    /// An aborted task ends later, so it cannot report this in time.
+    is_stopped: AtomicBool,
 }
 
 // A panic cannot leave its parts half changed: they are constant, or belong to the background task.
@@ -187,8 +194,8 @@ impl KeepAlive {
     /// Until when the lease is held without another renewal.
     pub fn deadline(&self) -> Deadline {
         match &*self.hold.borrow() {
-            Hold::Held { deadline, .. } => *deadline,
-            Hold::Lost(_) => Deadline::PASSED,
+            Hold::Held { deadline, .. } if !self.is_stopped.load(Ordering::Relaxed) => *deadline,
+            _ => Deadline::PASSED,
         }
     }
 
@@ -197,10 +204,21 @@ impl KeepAlive {
         self.last.notify_one();
     }
 
+    /// Stops the renewals. The lease counts as lost at once.
+    pub(crate) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        self.task.abort();
+    }
+
     /// The state that the background task reported last. Its deadline may have passed since, so use [`KeepAlive::is_held`] to decide
     /// whether to continue working.
     pub fn hold(&self) -> Hold {
-        self.hold.borrow().clone()
+        match &*self.hold.borrow() {
+            Hold::Held { .. } if self.is_stopped.load(Ordering::Relaxed) => {
+                Hold::Lost(Loss::Stopped { id: self.id() })
+            }
+            hold => hold.clone(),
+        }
     }
 
     /// All changes from now on: one per answered renewal, and the loss.
@@ -226,7 +244,7 @@ impl KeepAlive {
             loop {
                 let Some(left) = hold.borrow_and_update().until_risk() else { return };
                 let is_kept = if left.is_zero() {
-                    react();
+                    contain(&mut react);
                     hold.wait_for(|hold| hold.until_risk() != Some(Duration::ZERO)).await.is_ok()
                 } else {
                     !matches!(time::timeout(left, hold.changed()).await, Ok(Err(_)))
@@ -296,6 +314,14 @@ struct Renewer {
     hold: watch::Sender<Hold>,
 }
 
+impl Drop for Renewer {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            self.hold.send_replace(Hold::Lost(Loss::Stopped { id: self.id }));
+        }
+    }
+}
+
 impl Renewer {
     fn start(
         api: Api,
@@ -321,12 +347,20 @@ impl Renewer {
             hold: sender,
         };
         let task = tokio::spawn(renewer.run(ttl, claim)).abort_handle();
-        KeepAlive { params: Box::new(params), check, hold, refusal, last, task }
+        KeepAlive {
+            params: Box::new(params),
+            check,
+            hold,
+            refusal,
+            last,
+            task,
+            is_stopped: AtomicBool::new(false),
+        }
     }
 
     async fn run(mut self, granted: Duration, claim: ClaimWatch) {
         let loss = self.keep(granted, claim).await;
-        tracing::debug!(%loss);
+        log!(debug, %loss);
         self.hold.send_replace(Hold::Lost(loss));
     }
 
@@ -386,7 +420,7 @@ impl Renewer {
                     self.last_error = Some(error.to_string());
                 }
             }
-            tracing::debug!(lease = %self.id, error = self.last_error, "renewal failed");
+            log!(debug, lease = %self.id, error = self.last_error, "renewal failed");
             pause = retry_pause.min(remaining / RETRY_PAUSES_PER_TTL).max(TICK);
             retry_pause = (retry_pause * 2).min(RETRY_PAUSE_MAX);
         }

@@ -17,6 +17,7 @@ use crate::{
     error::ClientError,
     lease::LeaseId,
     leases::{Granted, LEASES_PER_REQUEST_MAX, Renewals, State},
+    panics::{contain, log},
 };
 
 /// The pause before a retry is this part of the TTL, but not longer than the maximum.
@@ -111,7 +112,7 @@ impl LeaseGroup {
                     continue;
                 }
                 Err(error) => {
-                    tracing::debug!(%error, leases = ids.len(), "renewal failed");
+                    log!(debug, %error, leases = ids.len(), "renewal failed");
                     (ttl / RETRY_PAUSES_PER_TTL).min(RETRY_PAUSE_MAX)
                 }
             };
@@ -145,8 +146,9 @@ impl LeaseGroup {
             batches.remove(batch);
             return None;
         }
-        let allowed =
-            members.iter().filter(|(_, member)| member.condition.as_ref().is_none_or(|is_met| is_met()));
+        let allowed = members.iter().filter(|(_, member)| {
+            member.condition.as_ref().is_none_or(|is_met| contain(is_met) == Some(true))
+        });
         Some(allowed.map(|(id, _)| *id).collect())
     }
 
@@ -167,7 +169,7 @@ impl GroupLease {
         self.id
     }
 
-    /// Skips each renewal at which `condition` returns false. It must not block, panic or use the group.
+    /// Skips each renewal at which `condition` returns false or panics. It must not block or use the group.
     pub fn renew_only_if(&self, condition: impl Fn() -> bool + Send + 'static) {
         if let Some(member) =
             self.group.lock().get_mut(&self.batch).and_then(|members| members.get_mut(&self.id))

@@ -31,7 +31,8 @@ pub enum Loss {
         /// Why the last attempt to renew it failed, if that is known.
         last_error: Option<String>,
     },
-    /// The handle was dropped, its runtime shut down, or the renewals were [stopped](crate::Session::stop_renewing).
+    /// The handle was dropped, its runtime shut down, its health check panicked, or the renewals were
+    /// [stopped](crate::Session::stop_renewing).
     Stopped {
         /// The lease that is no longer renewed.
         id: LeaseId,

@@ -15,6 +15,8 @@ use super::PAGE;
 /// The values that mark the claims of shared locks and semaphores.
 const SHARED: &[u8] = b"\0shared";
 const PERMITTED: &[u8] = b"\0permitted";
+/// Followed by the number of permits.
+const EPHEMERAL: &str = "\0permitted ";
 
 /// Finds the holders among the keys of a queue, which come in any order.
 #[derive(Default)]
@@ -34,7 +36,7 @@ impl Holders {
         if is_of_other_lock {
             return;
         }
-        if matches!(record.value.small(), Some(SHARED | PERMITTED)) {
+        if matches!(record.value.small(), Some(SHARED | PERMITTED)) || ephemeral_permits(record).is_some() {
             self.together.insert((record.create, record.key.clone()), Arc::clone(record));
         } else if self.exclusive.as_ref().is_none_or(|oldest| age(record) < age(oldest)) {
             self.exclusive = Some(Arc::clone(record));
@@ -51,7 +53,11 @@ impl Holders {
             Some(first) => {
                 let permits =
                     || state.get(resource, at).and_then(|setting| number(setting)).unwrap_or(1).max(1);
-                let count_max = if first.value.small() == Some(SHARED) { usize::MAX } else { permits() };
+                let count_max = if first.value.small() == Some(SHARED) {
+                    usize::MAX
+                } else {
+                    ephemeral_permits(first).unwrap_or_else(permits)
+                };
                 together
                     .values()
                     .take(count_max)
@@ -70,6 +76,12 @@ impl Holders {
 fn is_of_rw_mutex(name: &[u8]) -> bool {
     let time = name.strip_prefix(b"read/").or_else(|| name.strip_prefix(b"write/"));
     time.is_some_and(|time| time.len() == 19 && time.iter().all(u8::is_ascii_digit))
+}
+
+/// The number in the claim of an ephemeral semaphore. Clients compare the values of claims, so each number has only one spelling.
+fn ephemeral_permits(record: &Record) -> Option<usize> {
+    let digits = str::from_utf8(record.value.small()?).ok()?.strip_prefix(EPHEMERAL)?;
+    digits.parse().ok().filter(|_| !digits.starts_with(['0', '+']))
 }
 
 fn age(record: &Record) -> (Revision, &Bytes) {

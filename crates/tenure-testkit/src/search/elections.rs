@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tenure_client::{Client, KeyRange, Lock, lock_key_ranges};
 
-use super::holders::Holders;
+use super::holders::{Holders, Mode};
 use super::world::{Goal, Host, Recipe, World, retry, sleep_ms};
 
 const ELECTION: &str = "leaders/mailer";
@@ -50,7 +50,7 @@ impl Elections {
     async fn campaign(self, host: Host, client: Client, ttl: Duration) {
         loop {
             let work = async |term: &Lock| {
-                let _leader = self.leaders.enter(host, term, false);
+                let _leader = self.leaders.enter(host, term, Mode::Exclusive);
                 self.led.reach(host);
                 sleep_ms(500..2000).await;
             };

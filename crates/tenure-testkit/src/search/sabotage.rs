@@ -21,6 +21,8 @@ pub(super) enum Sabotage {
     HiddenPartition,
     /// A proxy drops the IDs of writes, although it reports that the cluster supports them
     DroppedIds,
+    /// Semaphores have one permit too many
+    ExtraPermit,
 }
 
 impl Sabotage {
@@ -32,6 +34,7 @@ impl Sabotage {
         if self == Sabotage::DroppedIds {
             world.use_proxy(&["tenure-write-id"]);
         }
+        world.extra_permits = usize::from(self == Sabotage::ExtraPermit);
         let recipe = R::start(&world).await;
         let host = world.hosts[0];
         if self == Sabotage::HiddenPartition {

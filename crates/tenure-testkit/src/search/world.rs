@@ -64,6 +64,8 @@ pub(super) struct World {
     pub(super) hosts: &'static [Host],
     /// The TTL of sessions, instances and nodes.
     pub(super) ttl: Duration,
+    /// Semaphores get this many more permits than the checks allow. Only a sabotage sets it.
+    pub(super) extra_permits: usize,
     login: Option<Login>,
     /// What clients connect to.
     servers: &'static [Host],
@@ -79,6 +81,7 @@ impl World {
             cluster,
             hosts: &HOSTS[..shape.host_count],
             ttl: shape.ttl,
+            extra_permits: 0,
             login,
         }
     }

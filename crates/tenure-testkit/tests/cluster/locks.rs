@@ -1,13 +1,18 @@
 //! Sessions and locks on a slow or broken network.
 
 mod caches;
+mod leader_loops;
+mod readers;
+mod semaphores;
 mod strict_caches;
 
+use std::panic;
 use std::time::Duration;
 
 use tenure_client::leases::{ListRequest, NewLease};
 use tenure_client::{Client, ClientError, Get, LeaseId, Session};
 use tenure_testkit::{TestCluster, eventually, simulate};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// No lease expires during a test.
@@ -98,5 +103,26 @@ fn a_close_that_fails_is_repeated() {
         queued(&cluster.patient_client("a"), 0).await;
         let released = lock.release().await;
         assert!(!matches!(released, Err(ClientError::LockLost { .. })), "the program gave it up");
+    });
+}
+
+#[test]
+fn a_callback_that_panics_is_called_again_at_the_next_risk() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.patient_client("a");
+        let session = open(&client).await;
+        let (risks, seen) = watch::channel(0);
+        session.on_risk(move || {
+            risks.send_modify(|count| *count += 1);
+            // Unlike `panic!`, this skips the hook that ends the simulation.
+            panic::resume_unwind(Box::new(()));
+        });
+        for count in 1..=2 {
+            cluster.refuse("a");
+            eventually("it is called", async || *seen.borrow() == count).await;
+            cluster.heal("a");
+            eventually("it is renewed", async || session.remaining() > session.ttl() / 2).await;
+        }
     });
 }

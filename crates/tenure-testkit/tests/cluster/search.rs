@@ -35,6 +35,12 @@ fn the_checks_find_a_client_that_relies_on_an_expired_lease() {
 }
 
 #[test]
+fn the_checks_find_a_semaphore_with_too_many_holders() {
+    let (has_passed, log) = run(&["--seed=0", "--sabotage=extra-permit"], "off");
+    assert!(!has_passed && log.contains("more holders than permits"), "{log}");
+}
+
+#[test]
 fn the_checks_find_a_write_that_is_applied_twice() {
     let (has_passed, log) = run(&["--seed=5", "--sabotage=dropped-ids"], "off");
     assert!(!has_passed && log.contains("was written more than once"), "{log}");

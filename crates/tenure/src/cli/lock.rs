@@ -38,7 +38,7 @@ pub enum Lock {
 /// `lock run` needs.
 ///
 /// If the command runs `lock run` with the same name, that runs at once under the same lock, after checking that it is still held. Under
-/// --shared or --permits, it must have the same option, or it exits with 4. TENURE_OUTER_LOCKS lists the locks further out.
+/// --shared or --permits, it must have the same options, or it exits with 4. TENURE_OUTER_LOCKS lists the locks further out.
 ///
 /// If authentication is enabled, the user needs this permission: tenure role grant-permission ROLE readwrite NAME --prefix
 ///
@@ -47,8 +47,9 @@ pub enum Lock {
 /// Without --wait, the command waits without a limit, but fails if the cluster is unavailable at the start. It keeps waiting through later
 /// outages and while the store is full. If its lease or key is lost while it waits, it queues again.
 ///
-/// The first request with --permits stores the number in the key NAME, where it stays. `tenure put NAME 5` changes it. If the number
-/// decreases, holders keep their permits. But `lock who` shows the surplus holders as waiters, and they cannot re-enter the lock.
+/// The first request with --permits stores the number in the key NAME, where it stays. `tenure put NAME 5` changes it. Requests with
+/// an earlier number still work, and the new number applies to them. If the number decreases, holders keep their permits, but `lock who`
+/// shows the surplus holders as waiters.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -69,6 +70,9 @@ pub struct LockRun {
     /// Let up to N commands run at the same time. All must use the same N
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub permits: Option<u32>,
+    /// Do not store the number of permits, so that no key stays behind. Commands with another N, or without this option, take turns
+    #[arg(long, requires = "permits", conflicts_with = "shared")]
+    pub ephemeral: bool,
     #[command(flatten)]
     pub hold: Hold,
     /// The command with its arguments

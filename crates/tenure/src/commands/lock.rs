@@ -27,8 +27,9 @@ use self::wait::Kind;
 pub async fn lock(client: &Client, command: Lock, out: &mut Out) -> Result<()> {
     match command {
         Lock::Run(args) => {
-            let cli::LockRun { name, shared, permits, hold, command } = args;
+            let cli::LockRun { name, shared, permits, ephemeral, hold, command } = args;
             let kind = match permits {
+                Some(permits) if ephemeral => Kind::Ephemeral(permits as usize),
                 Some(permits) => Kind::Permits(permits as usize),
                 None if shared => Kind::Shared,
                 None => Kind::Exclusive { value: Bytes::new() },

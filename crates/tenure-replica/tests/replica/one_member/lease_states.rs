@@ -338,6 +338,19 @@ fn a_semaphore_has_as_many_holders_as_permits() {
 }
 
 #[test]
+fn ephemeral_claims_share_the_permits_in_their_value() {
+    let mut member =
+        queued(&["\0permitted 2", "\0permitted 2", "\0permitted 2", "\0permitted 3", "\0permitted 2"]);
+    set(&mut member, "x", "9", 0);
+    assert_waiting(&mut member, &[3, 4, 5]);
+    member.revoke(&[1, 2]);
+    assert_waiting(&mut member, &[4, 5]);
+    for malformed in ["\0permitted 0", "\0permitted 02", "\0permitted +2", "\0permitted "] {
+        assert_waiting(&mut queued(&[malformed; 2]), &[2]);
+    }
+}
+
+#[test]
 fn a_claim_waits_for_the_rw_mutex_of_etcd_but_not_for_locks_with_longer_names() {
     let mut member = Member::start();
     let reader = "x/read/1700000000000000000";

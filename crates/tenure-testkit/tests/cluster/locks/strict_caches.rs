@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tenure_client::leases::{Lease, ListRequest};
-use tenure_client::{Cache, Client, LeaseId, Options, Put};
+use tenure_client::{Cache, Client, ClientError, LeaseId, Options, Put};
 use tenure_testkit::{SMALL_QUOTA, TestCluster, eventually, in_time, simulate};
 
 const PREFIX: &str = "k/";
@@ -136,5 +136,34 @@ fn a_cache_that_is_closed_during_a_grant_releases_that_lease() {
         eventually("it has asked for a new lease", async || leases(&client, false).await.pop()).await;
         cache.close().await.expect("it closes");
         assert_eq!(leases(&client, false).await, []);
+    });
+}
+
+#[test]
+fn without_a_lease_all_reads_and_followers_get_the_data_that_replaced_the_copy() {
+    simulate(async || {
+        let cluster = start().await;
+        put(&cluster.admin(), "old").await;
+        let reader = cluster.patient_client("far");
+        let cache = open(&reader).await;
+        let partial = reader.cache(PREFIX).strict("reader").open_partial(1 << 20).await.unwrap();
+        partial.get(KEY).await.unwrap();
+        let mut follower = cache.follow();
+        assert!(!follower.take().lacks_lease);
+        cluster.refuse("far");
+        cluster.replace_data();
+        cluster.wait_until_serving().await;
+        // It has the revision of the old value, so no event reports it.
+        put(&cluster.admin(), "new").await;
+        eventually("the deadline has passed", async || follower.take().lacks_lease).await;
+        cluster.heal("far");
+
+        assert_eq!(eventually("it answers", async || cache.list(PREFIX).await).await.value[0].value, "new");
+        assert_eq!(value(&cache).await, "new");
+        assert_eq!(partial.get(KEY).await.unwrap().value.unwrap().value, "new");
+        let fill = || async { Ok::<_, ClientError>("filled") };
+        assert_eq!(cache.get_or_fill(KEY, TTL, fill).await.unwrap().value, "new");
+        in_time("the follower is told", follower.changed()).await;
+        assert_eq!(follower.take().written[0].value, "new");
     });
 }

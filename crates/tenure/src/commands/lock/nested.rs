@@ -58,15 +58,15 @@ pub async fn warn_unless_protected(
     Ok(())
 }
 
-/// The lease and token with which an outer `lock run` holds this lock.
+/// The lease and token with which an outer `lock run` is in the queue of this lock. The re-entry checks that it holds the lock.
 pub async fn outer_claim(client: &Client, name: &Bytes) -> Result<Option<(LeaseId, i64)>, ClientError> {
     let inherited = inherited();
     if inherited.is_empty() {
         return Ok(None);
     }
     let queue = client.lock_queue(name.clone()).await?;
-    let mut holders = queue.holders().iter().map(|key| (LeaseId(key.lease), key.create_revision));
-    Ok(holders.find(|&(lease, token)| inherited.contains(&entry(lease, token))))
+    let mut claims = queue.places().iter().map(|key| (LeaseId(key.lease), key.create_revision));
+    Ok(claims.find(|&(lease, token)| inherited.contains(&entry(lease, token))))
 }
 
 /// The entries of all locks that this process was started under.

@@ -29,6 +29,7 @@ pub enum Kind {
     Exclusive { value: Bytes },
     Shared,
     Permits(usize),
+    Ephemeral(usize),
 }
 
 /// Acquires one lock. Always end with [`Waiter::leave`].
@@ -197,6 +198,7 @@ impl<'a> Waiter<'a> {
             Kind::Exclusive { value } => request.value(value.clone()),
             Kind::Shared => request.shared(),
             Kind::Permits(permits) => request.permits(*permits),
+            Kind::Ephemeral(permits) => request.permits(*permits).ephemeral(),
         }
     }
 

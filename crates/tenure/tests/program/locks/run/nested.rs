@@ -42,6 +42,46 @@ fn a_nested_request_that_needs_more_than_the_outer_lock_is_refused() {
 }
 
 #[test]
+fn an_ephemeral_semaphore_is_listed_and_reentered_and_leaves_no_key() {
+    let server = Server::start();
+    let take = "$T lock run a --permits 2 --ephemeral --";
+    let (code, out, said) =
+        run(script(&server, &format!("{take} env TENURE_TOKEN=0 {take} {take} $T lock ls -o json")));
+    assert_eq!((code, said.matches("re-entered").count()), (Some(0), 1), "{said}");
+    let locks: serde_json::Value = serde_json::from_str(&out).expect("JSON");
+    assert_eq!(locks[0]["holders"], 2, "{out}");
+    for (inner, expected) in [
+        ("", 4),
+        ("--permits 2", 4),
+        ("--permits 3 --ephemeral", 4),
+        ("--ephemeral", 2),
+        ("--shared --ephemeral", 2),
+    ] {
+        let (code, _, said) = run(script(&server, &format!("{take} $T lock run a {inner} -- true")));
+        assert_eq!(code, Some(expected), "{inner}: {said}");
+    }
+    assert_eq!(server.run(&["get", "a"]).0, Some(3));
+}
+
+#[test]
+fn after_a_resize_a_surplus_holder_and_a_new_command_can_use_the_old_number() {
+    let server = Server::start();
+    let take = "$T lock run a --permits 2 --";
+    let text = format!("{take} env TENURE_TOKEN=0 {take} sh -c '$T put a 1 && {take} true' && {take} true");
+    let (code, _, said) = run(script(&server, &text));
+    assert_eq!((code, said.matches("re-entered").count()), (Some(0), 1), "{said}");
+}
+
+#[test]
+fn a_nested_command_does_not_shorten_the_ttl() {
+    let server = Server::start();
+    let text = "$T lock run a --ttl 1h -- $T lock run a --ttl 1s --adapt 1s..2s -- $T lease ls -o json";
+    let (_, out, said) = run(script(&server, text));
+    let leases: serde_json::Value = serde_json::from_str(&out).expect(&said);
+    assert_eq!(leases[0]["ttl_ms"], 3_600_000, "{out}");
+}
+
+#[test]
 fn variables_that_do_not_name_the_holder_give_no_lock() {
     let server = Server::start();
     let (_earlier, stale) = outer(&server);

@@ -1,0 +1,262 @@
+//! Leader loops: they run a program's work whenever the process leads an election. A *term* is one period of leadership, and has its own
+//! session.
+
+use std::future;
+
+use bytes::Bytes;
+use tokio::{sync::watch, time};
+
+use super::{
+    Lock, LockError, RETRY_PAUSE, scope,
+    session::{Session, SessionOptions},
+};
+use crate::{panics::log, renew::loss::Loss};
+
+impl SessionOptions {
+    /// Runs `work` whenever this process leads the election, until `work` returns. `value` identifies the leader to observers.
+    ///
+    /// The work is stopped as in [`LockRequest::run`](crate::LockRequest::run). Then this campaigns again with a new session.
+    /// It waits through outages, and fails only if a retry is useless, for example without a permission.
+    /// Dropping the future resigns. So does closing the session of the lock:
+    /// work that has not returned by then is stopped, and the result is [`LockError::Lost`].
+    ///
+    /// Use [`SessionOptions::lead_until`] if the work must finish a step before it stops, or starts tasks or threads.
+    pub async fn lead<T>(
+        self,
+        election: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        mut work: impl AsyncFnMut(&Lock) -> T,
+    ) -> Result<T, LockError> {
+        let election = election.into();
+        let value = value.into();
+        let mut logged = String::new();
+        loop {
+            let led = match self.clone().open().await {
+                Ok(session) => {
+                    logged.clear();
+                    let led = session.lock(election.clone()).value(value.clone()).run(&mut work).await;
+                    if session.is_closed() {
+                        return led;
+                    }
+                    led
+                }
+                Err(error) => Err(error.into()),
+            };
+            match led {
+                Err(error) if ends_only_term(&error) => pause(&election, &error, &mut logged).await,
+                led => return led,
+            }
+        }
+    }
+
+    /// Like [`SessionOptions::lead`], but it also ends after `shutdown` completes, and it gives the work time to stop.
+    ///
+    /// The work's [`StopSignal`] is set at the shutdown, and when the session is at risk. The loop then keeps renewing, and waits for the
+    /// work for at most the [close timeout](SessionOptions::close_timeout). When the work returns, the loop releases the lock. After a
+    /// risk, it discards the result, and campaigns again. The result is `None` if the process did not lead at the shutdown.
+    ///
+    /// The future of the work is dropped if the close timeout passes, the lock is lost, or this future is dropped. Its tasks and threads
+    /// may still run then. So the lock is not released, but expires after the TTL. At a shutdown, the result is then [`LockError::Lost`].
+    ///
+    /// ```no_run
+    /// # async fn send_next_mail(token: i64) {}
+    /// # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::LockError> {
+    /// let work = async |term: &tenure_client::Lock, stop: tenure_client::StopSignal| {
+    ///     while !stop.is_set() {
+    ///         send_next_mail(term.token()).await;
+    ///     }
+    /// };
+    /// client.session("mailer").lead_until("leaders/mailer", "10.0.0.7", tokio::signal::ctrl_c(), work).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn lead_until<T>(
+        self,
+        election: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        shutdown: impl Future,
+        work: impl AsyncFnMut(&Lock, StopSignal) -> T,
+    ) -> Result<Option<T>, LockError> {
+        let candidate = Candidate {
+            options: self,
+            election: election.into(),
+            value: value.into(),
+            shutdown: Flag::default(),
+        };
+        let report_shutdown = async {
+            shutdown.await;
+            candidate.shutdown.set();
+            future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = report_shutdown => never,
+            led = Box::pin(candidate.run(work)) => led,
+        }
+    }
+}
+
+/// Tells the work of [`SessionOptions::lead_until`] to stop. Give clones to its tasks and threads.
+#[derive(Debug, Clone)]
+pub struct StopSignal {
+    flag: Flag,
+    session: Session,
+}
+
+impl StopSignal {
+    /// Whether the work must stop. This reads the clock, so it is correct right after a pause. Once it is true, it stays true.
+    pub fn is_set(&self) -> bool {
+        if !self.session.is_safe() {
+            self.flag.set();
+        }
+        self.flag.is_set()
+    }
+
+    /// Waits until the work must stop.
+    pub async fn wait(&self) {
+        tokio::select! {
+            () = self.flag.wait() => {}
+            () = self.session.at_risk() => self.flag.set(),
+        }
+    }
+}
+
+/// The state of `lead_until`.
+struct Candidate {
+    options: SessionOptions,
+    election: Bytes,
+    value: Bytes,
+    shutdown: Flag,
+}
+
+impl Candidate {
+    async fn run<T>(
+        &self,
+        mut work: impl AsyncFnMut(&Lock, StopSignal) -> T,
+    ) -> Result<Option<T>, LockError> {
+        let mut logged = String::new();
+        while let Some(opened) = self.shutdown.unless_set(self.options.clone().open()).await {
+            let led = match opened {
+                Ok(session) => {
+                    logged.clear();
+                    let led = self.campaign(&session, &mut work).await;
+                    if session.is_closed() {
+                        return led;
+                    }
+                    close_unless_lost(session).await;
+                    led
+                }
+                Err(error) => Err(error.into()),
+            };
+            match led {
+                Err(error) if ends_only_term(&error) && !self.shutdown.is_set() => {
+                    self.shutdown.unless_set(pause(&self.election, &error, &mut logged)).await;
+                }
+                led => return led,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits for the lock, and runs the work for one term.
+    async fn campaign<T>(
+        &self,
+        session: &Session,
+        work: &mut impl AsyncFnMut(&Lock, StopSignal) -> T,
+    ) -> Result<Option<T>, LockError> {
+        let request = session.lock(self.election.clone()).value(self.value.clone());
+        let Some(lock) = self.shutdown.unless_set(request.acquire()).await.transpose()? else {
+            return Ok(None);
+        };
+        let at_risk = LockError::Lost(Loss::Unanswered { id: session.id(), last_error: None });
+        if !session.is_safe() {
+            return Err(at_risk);
+        }
+        let stop = StopSignal { flag: Flag::default(), session: session.clone() };
+        // It is dropped before the lock.
+        let mut term = Term { stop: &stop, has_work_returned: false };
+        let done = tokio::select! {
+            biased;
+            loss = lock.lost() => return Err(LockError::Lost(loss)),
+            () = self.stop_and_time_out(&stop) => return Err(LockError::Lost(Loss::Stopped { id: session.id() })),
+            done = scope::under(&lock.0, work(&lock, stop.clone())) => done,
+        };
+        term.has_work_returned = true;
+        if stop.flag.is_set() && !self.shutdown.is_set() { Err(at_risk) } else { Ok(Some(done)) }
+    }
+
+    /// Sets the signal at a shutdown or a risk. Returns after the close timeout.
+    async fn stop_and_time_out(&self, stop: &StopSignal) {
+        self.shutdown.unless_set(stop.wait()).await;
+        stop.flag.set();
+        time::sleep(self.options.close_timeout).await;
+        log!(warn, election = ?self.election, "the work did not stop within the close timeout, so its lock will expire");
+    }
+}
+
+/// Ends a term in all cases, also if the work panics or the loop is dropped.
+struct Term<'a> {
+    stop: &'a StopSignal,
+    has_work_returned: bool,
+}
+
+impl Drop for Term<'_> {
+    fn drop(&mut self) {
+        if !self.has_work_returned {
+            self.stop.session.abandon();
+        }
+        self.stop.flag.set();
+    }
+}
+
+/// The program may exit after the loop, so this waits for the release.
+async fn close_unless_lost(session: Session) {
+    let remaining = session.remaining();
+    if !remaining.is_zero() {
+        // Clones of the session must not keep renewing it if the release fails.
+        session.abandon();
+        let _ = time::timeout(remaining, session.close()).await;
+    }
+}
+
+/// Whether a new campaign can succeed after this error.
+fn ends_only_term(error: &LockError) -> bool {
+    matches!(error, LockError::Lost(_)) || error.is_transient()
+}
+
+/// The pause between two campaigns. It logs the error, unless that was `logged` last.
+async fn pause(election: &Bytes, error: &LockError, logged: &mut String) {
+    let error = error.to_string();
+    if error != *logged {
+        log!(warn, ?election, error, "campaigning again");
+        *logged = error;
+    }
+    time::sleep(RETRY_PAUSE).await;
+}
+
+/// It is never cleared. All clones share it.
+#[derive(Debug, Clone, Default)]
+struct Flag(watch::Sender<bool>);
+
+impl Flag {
+    fn set(&self) {
+        self.0.send_replace(true);
+    }
+
+    fn is_set(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    async fn wait(&self) {
+        // The sender cannot be dropped while `self` exists.
+        let _ = self.0.subscribe().wait_for(|is_set| *is_set).await;
+    }
+
+    /// Cancels the future when the flag is set.
+    async fn unless_set<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.wait() => None,
+            output = future => Some(output),
+        }
+    }
+}
