@@ -18,14 +18,16 @@ import java.util.stream.Collectors;
  * does not hand a lock over while the work still runs. Any thread may use it.
  */
 public final class RunningWork {
+    /** The lock or lease whose callback the thread runs. */
+    private static final ThreadLocal<Hold> CALLBACK_SOURCE = new ThreadLocal<>();
+
     private final Lock mutex = new ReentrantLock();
     private final Condition changed = mutex.newCondition();
     /** Has a few entries for each held lock. */
     private final Set<Entry> entries = new HashSet<>();
-    /** The lock or lease whose callback the thread runs. */
-    private final ThreadLocal<Hold> callbackSource = new ThreadLocal<>();
     /** When the wait for the work ends. It is 0 until the client closes. */
     private volatile long deadline;
+    private volatile boolean hasTimedOut;
 
     /**
      * Registers work of the calling thread. While the client closes, only parts of running work may start.
@@ -64,12 +66,17 @@ public final class RunningWork {
 
     /** Runs a callback of the program. If it closes the client, the work under this hold counts as the caller. */
     public void runCallback(Hold source, Runnable callback) {
-        callbackSource.set(source);
+        CALLBACK_SOURCE.set(source);
         try {
             callback.run();
         } finally {
-            callbackSource.remove();
+            CALLBACK_SOURCE.remove();
         }
+    }
+
+    /** Says whether work still ran after the close timeout. The caller of close does not count. */
+    public boolean hasTimedOut() {
+        return hasTimedOut;
     }
 
     public boolean isStopping() {
@@ -88,6 +95,7 @@ public final class RunningWork {
             }
             awaitEnd();
             deadline = Clock.now();
+            hasTimedOut = isAnyAwaited();
             for (Entry entry : entries) {
                 entry.lock.letExpireAtClose();
                 entry.lease.hold.letExpireAtClose();
@@ -98,7 +106,7 @@ public final class RunningWork {
     }
 
     private boolean isCaller(Entry entry) {
-        return entry.thread.equals(Thread.currentThread()) || entry.lock.equals(callbackSource.get()) || isExiting(entry.thread);
+        return entry.thread.equals(Thread.currentThread()) || entry.lock.equals(CALLBACK_SOURCE.get()) || isExiting(entry.thread);
     }
 
     /** A thread that has called {@link System#exit} waits for the shutdown hook that closes the client. */

@@ -27,6 +27,8 @@ final class Acquisition {
     final Core core;
     final Hold hold;
     final LockSpec spec;
+    /** Completes when the caller begins to leave the queue. */
+    final CompletableFuture<Void> leaving = new CompletableFuture<>();
     /** When a lock with a limit is lost. */
     volatile long expiresAt;
 
@@ -122,6 +124,7 @@ final class Acquisition {
             left = first;
             hold.lose(Loss.Kind.RELEASED);
             Futures.always(entry, () -> deleteClaim(first));
+            leaving.complete(null);
         }
         return left;
     }

@@ -1,6 +1,8 @@
 package io.tenure.internal.locks;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static io.tenure.internal.runtime.Clock.SECOND;
+import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import com.google.protobuf.ByteString;
 import io.tenure.Loss;
@@ -11,6 +13,7 @@ import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.HeldLease;
+import io.tenure.internal.leases.Hold;
 import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Arguments;
@@ -18,10 +21,10 @@ import io.tenure.internal.runtime.Futures;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
-import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
 
 /**
  * A lease on which callers take locks. It also deletes orphans: keys in a lock's queue that belong to no caller. A member that hung can
@@ -31,6 +34,8 @@ final class Session {
     private static final long SWEEP_PAUSE = 500 * MILLISECOND;
     /** Each name with an unanswered request can cost a watch for the rest of the session. */
     private static final int MANY_NAMES = 16;
+    /** Work that ignores interrupts often ends as soon as its calls fail. A closing client then still releases its lock. */
+    private static final long LATE_END_WAIT_MAX = SECOND;
 
     final Core core;
     final HeldLease lease;
@@ -85,15 +90,21 @@ final class Session {
             return Futures.done();
         }
         lease.hold.lose(Loss.Kind.CLIENT_CLOSED);
-        List<CompletableFuture<?>> releases = new ArrayList<>();
-        for (Acquisition acquisition : new ArrayList<>(acquisitions)) {
-            if (acquisition.hold.expiresAtClose()) {
-                core.loop.log.warn("letting the lock " + Arguments.quote(acquisition.spec.name()) + " expire: its work still runs");
-            } else {
-                releases.add(acquisition.leave());
-            }
+        return Futures.all(new ArrayList<>(acquisitions).stream().map(this::releaseIfFinished).collect(Collectors.toList()));
+    }
+
+    private CompletableFuture<Boolean> releaseIfFinished(Acquisition acquisition) {
+        Hold hold = acquisition.hold;
+        if (!hold.expiresAtClose() || (!hold.isHeld() && hold.loss().kind() == Loss.Kind.RELEASED)) {
+            return acquisition.leave();
         }
-        return Futures.all(releases);
+        return core.loop.atMost(core.work.hasTimedOut() ? LATE_END_WAIT_MAX : 0, acquisition.leaving).thenCompose(over -> {
+            if (acquisition.leaving.isDone()) {
+                return acquisition.leave();
+            }
+            core.loop.log.warn("letting the lock " + Arguments.quote(acquisition.spec.name()) + " expire: its work still runs");
+            return completedFuture(false);
+        });
     }
 
     /** Says whether further entries should have write IDs. Their late copies do nothing, but they are slower. */
