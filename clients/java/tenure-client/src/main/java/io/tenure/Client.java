@@ -28,6 +28,7 @@ import io.tenure.internal.locks.Sessions;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
+import io.tenure.internal.runtime.StopsWork;
 import io.tenure.internal.services.Catalog;
 import io.tenure.internal.web.WebStores;
 import io.tenure.services.Services;
@@ -42,11 +43,12 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.function.Predicate;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
 /** Checks the arguments of {@link Tenure}, and passes its calls to the client's event loop. */
-final class Client implements Tenure {
+final class Client implements Tenure, StopsWork {
     private final Core core;
     private final Loop loop;
     private final long closeTimeout;
@@ -297,6 +299,11 @@ final class Client implements Tenure {
     @Override
     public long metric(Metric metric) {
         return loop.count(Arguments.present("metric", metric), 0);
+    }
+
+    @Override
+    public void stopWork(Predicate<Thread> mayFinish) {
+        core.work.stopEarly(closeTimeout, mayFinish);
     }
 
     @Override

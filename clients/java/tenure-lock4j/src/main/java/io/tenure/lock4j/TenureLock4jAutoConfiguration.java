@@ -14,14 +14,15 @@ import java.io.File;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
+import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.boot.autoconfigure.AutoConfigureAfter;
 import org.springframework.boot.autoconfigure.AutoConfigureBefore;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
-import org.springframework.boot.context.properties.bind.BindResult;
 import org.springframework.boot.context.properties.bind.Bindable;
 import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Lazy;
@@ -41,7 +42,7 @@ public final class TenureLock4jAutoConfiguration {
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static LockInterceptor tenureLock4jInterceptor(
             @Lazy LockTemplate template, List<LockKeyBuilder> keys, List<LockFailureStrategy> failures, Lock4jProperties properties) {
-        return new KeepingInterceptor(template, keys, failures, properties);
+        return new AnnotationInterceptor(template, keys, failures, properties);
     }
 
     @Bean
@@ -55,6 +56,11 @@ public final class TenureLock4jAutoConfiguration {
         return new ClientCloser();
     }
 
+    @Bean
+    WorkStopper tenureLock4jWorkStopper(ConfigurableApplicationContext context) {
+        return new WorkStopper(context);
+    }
+
     @Bean(destroyMethod = "")
     @ConditionalOnMissingBean
     Tenure tenure(Environment environment, ClientCloser closer) {
@@ -63,6 +69,7 @@ public final class TenureLock4jAutoConfiguration {
         Arguments.require(!endpoints.isEmpty(), "set tenure.endpoints to the addresses of the members, such as db-1:2379");
         TenureBuilder builder = Tenure.builder().endpoints(endpoints);
         properties.bind("tenure.request-timeout", Duration.class).ifBound(builder::requestTimeout);
+        properties.bind("tenure.close-timeout", Duration.class).ifBound(builder::closeTimeout);
         properties.bind("tenure.session-ttl", Duration.class).ifBound(builder::sessionTtl);
         properties.bind("tenure.reserve-sessions", Boolean.class).ifBound(builder::reserveSessions);
         String holder = text(properties, "tenure.holder");
@@ -81,13 +88,20 @@ public final class TenureLock4jAutoConfiguration {
     private static void configureTls(TenureBuilder builder, Binder properties) {
         boolean hasBundle = !text(properties, "tenure.ssl.bundle").isEmpty();
         Arguments.require(!hasBundle, "tenure.ssl.bundle needs tenure-spring-boot-starter; add it, or use tenure.ssl.ca-file");
-        properties.bind("tenure.ssl.ca-file", File.class).ifBound(ca -> builder.trust(ca.toPath()));
-        BindResult<File> cert = properties.bind("tenure.ssl.cert-file", File.class);
-        BindResult<File> key = properties.bind("tenure.ssl.key-file", File.class);
-        Arguments.require(cert.isBound() == key.isBound(), "set both tenure.ssl.cert-file and tenure.ssl.key-file");
-        if (cert.isBound()) {
-            builder.identity(cert.get().toPath(), key.get().toPath());
+        File ca = file(properties, "tenure.ssl.ca-file");
+        File cert = file(properties, "tenure.ssl.cert-file");
+        File key = file(properties, "tenure.ssl.key-file");
+        Arguments.require((cert == null) == (key == null), "set both tenure.ssl.cert-file and tenure.ssl.key-file");
+        if (ca != null) {
+            PemLocations.trust(builder, ca);
         }
+        if (cert != null && key != null) {
+            PemLocations.identify(builder, cert, key);
+        }
+    }
+
+    private static @Nullable File file(Binder properties, String name) {
+        return PemLocations.toFile(properties.bind(name, String.class).orElse(null));
     }
 
     private static String text(Binder properties, String name) {

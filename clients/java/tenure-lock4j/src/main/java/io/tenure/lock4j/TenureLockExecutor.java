@@ -17,6 +17,7 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>A lock belongs to its thread, and is re-entrant. With {@code autoRelease = false}, it excludes its own thread too. A
  * lock also ends with its application. {@code LockInfo.getLockInstance()} is a {@link HeldLock}, which has the fencing token.
+ * A re-entry can extend the time of {@code expire}, and never shortens it.
  */
 public final class TenureLockExecutor implements LockExecutor<HeldLock> {
     private final Tenure tenure;
@@ -39,7 +40,7 @@ public final class TenureLockExecutor implements LockExecutor<HeldLock> {
         DistributedLock limited = expire > 0 ? named.expireAfter(Duration.ofMillis(expire)) : named;
         ThreadLock lock = limited.asJavaLock();
         try {
-            if (KeepingInterceptor.isKeeping()) {
+            if (AnnotationInterceptor.isKeeping()) {
                 return limited.tryAcquire(Duration.ofMillis(Math.max(acquireTimeout, 0)));
             }
             return lock.tryLock(acquireTimeout, TimeUnit.MILLISECONDS) ? lock.held() : null;

@@ -12,12 +12,25 @@ import io.tenure.InvalidArgumentException;
 import io.tenure.LeaseFilter;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
+import java.io.IOException;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.Paths;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.zip.ZipEntry;
+import java.util.zip.ZipOutputStream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
@@ -134,6 +147,58 @@ class Lock4jTest {
         for (String setting : Arrays.asList("tenure.endpoints=", "tenure.user=a", "tenure.ssl.bundle=a", "tenure.ssl.key-file=a")) {
             application.withPropertyValues(setting).run(context -> assertThat(context).getFailure().rootCause()
                     .isInstanceOf(InvalidArgumentException.class).hasMessageContaining(setting.substring(0, setting.indexOf('='))));
+        }
+    }
+
+    @Test
+    void aReentryExtendsTheTimeAndNeverShortensIt() {
+        TenureLockExecutor executor = new TenureLockExecutor(other);
+        HeldLock held = executor.acquire("extended", "", 60_000, 0);
+        for (long expire : new long[] {240_000, 1}) {
+            assertThat(executor.releaseLock("extended", "", executor.acquire("extended", "", expire, 0))).isTrue();
+            assertThat(held.remaining()).isGreaterThan(Duration.ofMinutes(1));
+        }
+    }
+
+    @Test
+    void aShutdownStopsAMethodBeforeItDestroysBeans() {
+        List<String> events = new CopyOnWriteArrayList<>();
+        application.withBean(DisposableBean.class, () -> () -> events.add("destroyed")).run(context -> {
+            Orders orders = context.getBean(Orders.class);
+            CountDownLatch started = new CountDownLatch(1);
+            Executor newThread = task -> new Thread(task).start();
+            CompletableFuture<Void> call = CompletableFuture.runAsync(() -> orders.pay(20, () -> {
+                started.countDown();
+                assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
+                orders.pay(20, () -> events.add("cleaned up"));
+            }), newThread);
+            started.await();
+            context.close();
+            call.get();
+        });
+        assertThat(events).containsExactly("cleaned up", "destroyed");
+    }
+
+    @Test
+    void readsCertificatesFromAJar(@TempDir Path folder) throws IOException {
+        String certs = folder + "/certs/";
+        SERVER.run("cert", "init", "n1=127.0.0.1", "--client", "shop", "--dir", certs);
+        Path jar = folder.resolve("shop.jar");
+        try (ZipOutputStream entries = new ZipOutputStream(Files.newOutputStream(jar))) {
+            for (String name : Arrays.asList("ca.pem", "shop.pem")) {
+                entries.putNextEntry(new ZipEntry("tls/" + name));
+                Files.copy(Paths.get(certs, name), entries);
+            }
+        }
+        try (URLClassLoader loader = new URLClassLoader(new URL[] {jar.toUri().toURL()}, getClass().getClassLoader());
+                TenureServer secured = TenureServer.start("--listen-client-urls=https://127.0.0.1:0", "--cert-file=" + certs + "n1.pem",
+                        "--key-file=" + certs + "n1.key", "--trusted-ca-file=" + certs + "ca.pem")) {
+            application.withPropertyValues("tenure.endpoints=" + secured.endpoint()).withClassLoader(loader)
+                    // Only the thread keeps the loader, because Spring 5 cannot define its proxies again for another one.
+                    .withInitializer(context -> context.setClassLoader(getClass().getClassLoader()))
+                    .withPropertyValues("tenure.ssl.ca-file=classpath:tls/ca.pem", "tenure.ssl.cert-file=classpath:/tls/shop.pem",
+                            "tenure.ssl.key-file=file:" + certs + "shop.key")
+                    .run(context -> context.getBean(Tenure.class).ping());
         }
     }
 }

@@ -11,11 +11,15 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Flow;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInvocation;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.DisposableBean;
@@ -28,13 +32,17 @@ import org.springframework.core.env.Environment;
 import org.springframework.expression.ExpressionException;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
 
 /** A method with a valid {@link TenureLock}. */
 final class LockedMethod {
+    private static final Log LOG = LogFactory.getLog(LockedMethod.class);
+
     private final Method method;
     private final TenureLock annotation;
     private final List<NameTemplate> names;
     private final @Nullable Duration waitFor;
+    private final AtomicBoolean hasWarned = new AtomicBoolean();
 
     private LockedMethod(Method method, TenureLock annotation, Environment environment) {
         this.method = method;
@@ -66,6 +74,7 @@ final class LockedMethod {
         Arguments.require(waitFor == null || !waitFor.isNegative(), "waitFor must not be negative");
         Arguments.require(annotation.permits() >= 0, "permits must not be negative");
         Arguments.require(annotation.permits() == 0 || !annotation.shared(), "set either shared or permits, not both");
+        Arguments.require(annotation.permits() > 0 || !annotation.ephemeral(), "ephemeral needs permits");
     }
 
     private void checkSignature(Class<?> beanClass) {
@@ -76,9 +85,12 @@ final class LockedMethod {
         Arguments.require(!KotlinDetector.isSuspendingFunction(method), "a suspending function changes its thread; use acquireAsync()");
         Class<?> result = method.getReturnType();
         String tooEarly = "the lock would be released before the returned " + result.getName() + " completes; use acquireAsync()";
-        if (Future.class.isAssignableFrom(result) || CompletionStage.class.isAssignableFrom(result)) {
+        if (holdsUntilComplete()) {
+            boolean isStage = returns(CompletableFuture.class) || returns(CompletionStage.class);
+            Arguments.require(isStage, "untilComplete needs the return type CompletableFuture or CompletionStage");
+        } else if (Future.class.isAssignableFrom(result) || CompletionStage.class.isAssignableFrom(result)) {
             boolean isAsync = Stream.of(method, beanClass).anyMatch(element -> AnnotatedElementUtils.hasAnnotation(element, Async.class));
-            Arguments.require(isAsync, tooEarly + ", or add @Async");
+            Arguments.require(isAsync, tooEarly + ", set untilComplete, or add @Async");
         } else {
             Arguments.require(!isReactive(result), tooEarly);
         }
@@ -105,7 +117,7 @@ final class LockedMethod {
         } else if (annotation.permits() > 0) {
             lock = lock.permits(annotation.permits());
         }
-        return lock.asJavaLock();
+        return (annotation.ephemeral() ? lock.ephemeral() : lock).asUpgradableLock();
     }
 
     Duration waitFor(Duration usual) {
@@ -118,6 +130,41 @@ final class LockedMethod {
 
     boolean interruptsOnLoss() {
         return annotation.interruptOnLoss();
+    }
+
+    boolean interruptsAtRisk() {
+        return annotation.interruptAtRisk();
+    }
+
+    boolean declaresInterrupts() {
+        return ReflectionUtils.declaresException(method, InterruptedException.class);
+    }
+
+    boolean isShared() {
+        return annotation.shared();
+    }
+
+    boolean holdsUntilComplete() {
+        return annotation.untilComplete();
+    }
+
+    boolean reloadsEntities() {
+        return annotation.reloadEntities();
+    }
+
+    boolean is(Method other) {
+        return method.equals(other);
+    }
+
+    boolean returns(Class<?> type) {
+        return method.getReturnType() == type;
+    }
+
+    void warnOfUncoveredWork(Object result) {
+        if (!hasWarned.getAndSet(true)) {
+            LOG.warn("@TenureLock on " + ClassUtils.getQualifiedMethodName(method) + " does not cover the work of the returned "
+                    + result.getClass().getName() + "; use the return type Callable, or CompletableFuture with untilComplete = true");
+        }
     }
 
     @Nullable Object resultIfSkipped() {

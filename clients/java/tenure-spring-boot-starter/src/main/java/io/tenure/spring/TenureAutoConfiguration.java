@@ -8,6 +8,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.ssl.SslBundles;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.core.env.Environment;
@@ -22,6 +23,11 @@ public final class TenureAutoConfiguration {
     @Bean
     static ClientCloser tenureClientCloser() {
         return new ClientCloser();
+    }
+
+    @Bean
+    WorkStopper tenureWorkStopper(ConfigurableApplicationContext context) {
+        return new WorkStopper(context);
     }
 
     @Bean(destroyMethod = "")

@@ -26,8 +26,13 @@ import java.util.Optional;
  * any loss, the call throws a {@link LockLostException}, even if the commit came first.
  *
  * <p>As with {@code @Transactional}, a call through {@code this} bypasses the annotation. The application does not start if the method is
- * private, static, final or reactive, is a lifecycle method such as {@code @PostConstruct}, or returns a future without {@code @Async}.
- * The lock never waits for a returned future.
+ * private, static, final or reactive, is a lifecycle method such as {@code @PostConstruct}, or returns a future without {@code @Async}
+ * or {@link #untilComplete}.
+ *
+ * <p>A returned {@code Callable}, {@code WebAsyncTask} or {@code StreamingResponseBody} runs under the lock too. A handler of Spring MVC
+ * keeps the lock in between. The task of another method acquires it again.
+ *
+ * <p>A shutdown interrupts the method, and waits for up to {@code tenure.close-timeout} before Spring destroys any bean.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
@@ -37,7 +42,7 @@ public @interface TenureLock {
      * Returns the name, as for {@link Tenure#lock}. It can contain properties in <code>${...}</code>, and expressions in
      * <code>#{...}</code>. These can use parameters as {@code #id} or {@code #p0}, and beans as {@code @name}. They must not be null.
      *
-     * <p>Up to 64 names are acquired together, in a way that cannot deadlock. Re-entry then needs the same set of names.
+     * <p>Up to 64 names are acquired together, in a way that cannot deadlock.
      */
     String[] value();
 
@@ -56,8 +61,26 @@ public @interface TenureLock {
     /** Returns the permits of a {@linkplain DistributedLock#permits semaphore}, or 0 for a lock. */
     int permits() default 0;
 
+    /** Returns whether the semaphore is {@linkplain DistributedLock#ephemeral ephemeral}, and so leaves no key when it is idle. */
+    boolean ephemeral() default false;
+
     /** Returns whether a loss interrupts the method. The interrupt is cleared before the call returns. */
     boolean interruptOnLoss() default false;
+
+    /** Like {@link #interruptOnLoss}, but also when the lock is {@linkplain HeldLock#isAtRisk at risk}, which leaves time to stop. */
+    boolean interruptAtRisk() default false;
+
+    /**
+     * Returns whether to hold the lock until the returned {@code CompletableFuture} or {@code CompletionStage} completes. The threads that
+     * complete it cannot re-enter the lock, and are not interrupted.
+     */
+    boolean untilComplete() default false;
+
+    /**
+     * Returns whether to reload the entities that Hibernate has loaded before the lock. They stay managed, and keep their pending changes.
+     * If such a change conflicts with someone else's, the call throws an {@code OptimisticLockingFailureException}.
+     */
+    boolean reloadEntities() default true;
 
     /** The reactions to a lock that someone else holds. */
     enum IfHeld {

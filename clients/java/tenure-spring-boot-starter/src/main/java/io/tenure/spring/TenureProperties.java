@@ -11,6 +11,7 @@ import java.util.Objects;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.boot.ssl.SslManagerBundle;
@@ -30,6 +31,7 @@ import org.springframework.boot.ssl.SslManagerBundle;
  * @param lock Defaults of annotated methods.
  * @param integration Settings for Spring Integration.
  * @param shedlock Settings for ShedLock.
+ * @param closeTimeout How long a shutdown waits for annotated methods and leader loops. The locks of those that continue expire.
  */
 @ConfigurationProperties("tenure")
 public record TenureProperties(
@@ -44,7 +46,19 @@ public record TenureProperties(
         @DefaultValue Ssl ssl,
         @DefaultValue Lock lock,
         @DefaultValue Integration integration,
-        @DefaultValue ShedLock shedlock) {
+        @DefaultValue ShedLock shedlock,
+        @DefaultValue("10s") Duration closeTimeout) {
+
+    /** Spring binds the properties with this constructor. */
+    @ConstructorBinding
+    public TenureProperties {}
+
+    /** Uses the default close timeout. */
+    public TenureProperties(boolean enabled, List<String> endpoints, String user, String password, String holder, Duration requestTimeout,
+            Duration sessionTtl, boolean reserveSessions, Ssl ssl, Lock lock, Integration integration, ShedLock shedlock) {
+        this(enabled, endpoints, user, password, holder, requestTimeout, sessionTtl, reserveSessions, ssl, lock, integration, shedlock,
+                Duration.ofSeconds(10));
+    }
 
     /**
      * Checks these settings, and returns a builder that has them. It needs no application context.
@@ -57,6 +71,7 @@ public record TenureProperties(
         TenureBuilder builder = Tenure.builder()
                 .endpoints(endpoints)
                 .requestTimeout(requestTimeout)
+                .closeTimeout(closeTimeout)
                 .sessionTtl(sessionTtl)
                 .reserveSessions(reserveSessions)
                 .holder(holder.isEmpty() ? Objects.requireNonNullElseGet(application, Program::name) + "@" + Program.host() : holder);
@@ -78,11 +93,17 @@ public record TenureProperties(
      * The certificates. Each setting turns TLS on.
      *
      * @param bundle Name of an SSL bundle, instead of PEM files. It is read once.
-     * @param caFile PEM file with the CAs of the members. All PEM files are read again for each connection.
+     * @param caFile PEM file with the CAs of the members. PEM files are read again for each connection, unless they are in a jar.
      * @param certFile PEM file with the certificate of the client.
      * @param keyFile PEM file with the private key of the client.
      */
-    public record Ssl(@DefaultValue("") String bundle, @Nullable File caFile, @Nullable File certFile, @Nullable File keyFile) {
+    public record Ssl(String bundle, @Nullable File caFile, @Nullable File certFile, @Nullable File keyFile) {
+        /** Spring cannot convert the location of a resource in a jar to a file. */
+        @ConstructorBinding
+        Ssl(@DefaultValue("") String bundle, @Nullable String caFile, @Nullable String certFile, @Nullable String keyFile) {
+            this(bundle, PemLocations.toFile(caFile), PemLocations.toFile(certFile), PemLocations.toFile(keyFile));
+        }
+
         private void configure(TenureBuilder builder, Supplier<SslBundles> bundles) {
             Arguments.require((certFile == null) == (keyFile == null), "set both tenure.ssl.cert-file and tenure.ssl.key-file");
             if (!bundle.isEmpty()) {
@@ -91,10 +112,10 @@ public record TenureProperties(
                 builder.trust(managers.getTrustManagerFactory()).identity(managers.getKeyManagerFactory());
             }
             if (caFile != null) {
-                builder.trust(caFile.toPath());
+                PemLocations.trust(builder, caFile);
             }
             if (certFile != null && keyFile != null) {
-                builder.identity(certFile.toPath(), keyFile.toPath());
+                PemLocations.identify(builder, certFile, keyFile);
             }
         }
     }

@@ -1,6 +1,7 @@
 package io.tenure.spring;
 
 import io.tenure.LockLostException;
+import io.tenure.Subscription;
 import io.tenure.ThreadLock;
 import io.tenure.spring.internal.EarlyPostProcessor;
 import java.util.ArrayList;
@@ -16,11 +17,11 @@ final class Transactions implements EarlyPostProcessor {
     static final String REQUIRED_CLASS = "org.springframework.transaction.support.TransactionSynchronizationManager";
 
     /** Handles a transaction that began before the lock. Returns false if there is none. */
-    static boolean unlockAfterCompletion(ThreadLock lock) {
+    static boolean unlockAfterCompletion(ThreadLock lock, Subscription unlock) {
         boolean isOpen = TransactionSynchronizationManager.isActualTransactionActive()
                 && TransactionSynchronizationManager.isSynchronizationActive();
         if (isOpen) {
-            TransactionSynchronizationManager.registerSynchronization(new Unlock(lock));
+            TransactionSynchronizationManager.registerSynchronization(new Unlock(lock, unlock));
         }
         return isOpen;
     }
@@ -54,9 +55,11 @@ final class Transactions implements EarlyPostProcessor {
     /** Is no record, because Spring keeps these in a set, and each one must unlock. */
     private static final class Unlock implements TransactionSynchronization {
         private final ThreadLock lock;
+        private final Subscription unlock;
 
-        Unlock(ThreadLock lock) {
+        Unlock(ThreadLock lock, Subscription unlock) {
             this.lock = lock;
+            this.unlock = unlock;
         }
 
         /** A manager that is not a bean has no {@link CommitCheck}. */
@@ -68,7 +71,7 @@ final class Transactions implements EarlyPostProcessor {
         @Override
         public void afterCompletion(int status) {
             try {
-                lock.unlock();
+                unlock.close();
             } catch (LockLostException e) {
                 // After a rollback, the loss did no harm. Otherwise, Spring logs it.
                 if (status != STATUS_ROLLED_BACK) {

@@ -79,6 +79,16 @@ class InvalidAnnotationTest {
         void work() {}
     }
 
+    static class Ephemeral {
+        @TenureLock(value = "a", ephemeral = true)
+        void work() {}
+    }
+
+    static class WithoutFuture {
+        @TenureLock(value = "a", untilComplete = true)
+        void work() {}
+    }
+
     static class Primitive {
         @TenureLock(value = "a", ifHeld = TenureLock.IfHeld.SKIP)
         int work() {
@@ -108,6 +118,8 @@ class InvalidAnnotationTest {
         assertRefused(Unclosed.class, "'}'");
         assertRefused(Vague.class, "soon");
         assertRefused(Mixed.class, "not both");
+        assertRefused(Ephemeral.class, "needs permits");
+        assertRefused(WithoutFuture.class, "CompletableFuture");
     }
 
     private static void assertRefused(Class<?> bean, String reason) {

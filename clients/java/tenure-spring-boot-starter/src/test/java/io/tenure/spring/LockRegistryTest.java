@@ -7,18 +7,22 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import io.tenure.HeldLock;
 import io.tenure.InvalidArgumentException;
 import io.tenure.Tenure;
+import io.tenure.ThreadLock;
 import io.tenure.spring.integration.TenureLockRegistry;
 import io.tenure.testing.TenureServer;
 import java.lang.ref.WeakReference;
+import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.Lock;
+import org.junit.jupiter.api.Assumptions;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.springframework.integration.leader.DefaultCandidate;
 import org.springframework.integration.support.leader.LockRegistryLeaderInitiator;
 import org.springframework.integration.support.locks.ExpirableLockRegistry;
+import org.springframework.util.ClassUtils;
 
 /** The registry, alone and under the leader election of Spring Integration. */
 class LockRegistryTest {
@@ -94,5 +98,20 @@ class LockRegistryTest {
             initiator.destroy();
         }
         second.lock("locks/boss").acquire(Duration.ofMinutes(1)).close();
+    }
+
+    @Test
+    void locksHaveTheTtlsOfVersion7() throws Exception {
+        String name = "org.springframework.integration.support.locks.DistributedLock";
+        Assumptions.assumeTrue(ClassUtils.isPresent(name, null), "it needs Boot 4");
+        Class<?> type = Class.forName(name);
+        ThreadLock lock = (ThreadLock) registry.obtain("ttl");
+        type.getMethod("lock", Duration.class).invoke(lock, Duration.ofHours(1));
+        Method tryLock = type.getMethod("tryLock", Duration.class, Duration.class);
+        assertThat(tryLock.invoke(lock, Duration.ZERO, Duration.ofMillis(1))).isEqualTo(true);
+        assertThat(tryLock.invoke(registry.obtain("brief"), Duration.ZERO, Duration.ofMillis(100))).isEqualTo(true);
+        second.lock("locks/brief").acquire(Duration.ofMinutes(1)).close();
+        assertThat(lock.held().isHeld()).isTrue();
+        assertThatThrownBy(() -> tryLock.invoke(lock, Duration.ZERO, null)).hasCauseInstanceOf(InvalidArgumentException.class);
     }
 }

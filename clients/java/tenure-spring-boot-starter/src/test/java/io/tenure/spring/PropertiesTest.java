@@ -13,9 +13,16 @@ import io.tenure.Tenure;
 import io.tenure.spring.integration.TenureLockRegistry;
 import io.tenure.testing.TenureServer;
 import java.io.IOException;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.Paths;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
+import java.util.zip.ZipEntry;
+import java.util.zip.ZipOutputStream;
 import net.javacrumbs.shedlock.core.ClockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
@@ -82,6 +89,8 @@ class PropertiesTest {
         assertRefused("tenure.password", "tenure.user=shop");
         assertRefused("tenure.ssl.key-file", "tenure.ssl.cert-file=shop.pem");
         assertRefused("not both", "tenure.ssl.bundle=db", "tenure.ssl.ca-file=ca.pem");
+        assertRefused("cannot read classpath:missing.pem", "tenure.ssl.ca-file=classpath:missing.pem");
+        assertRefused("close timeout", "tenure.close-timeout=-1s");
         assertRefused("100 ms", "tenure.session-ttl=10");
         assertRefused("tenure.lock.wait-for", "tenure.lock.wait-for=-1s");
     }
@@ -108,5 +117,26 @@ class PropertiesTest {
             all.append(file.getContentAsString(UTF_8));
         }
         assertThat(List.of("tenure.ssl.ca-file", "Addresses of all members")).allMatch(text -> all.indexOf(text) >= 0);
+    }
+
+    @Test
+    void readsCertificatesFromAJar(@TempDir Path folder) throws IOException {
+        String certs = folder + "/certs/";
+        server.run("cert", "init", "n1=127.0.0.1", "--client", "shop", "--dir", certs);
+        Path jar = folder.resolve("shop.jar");
+        try (ZipOutputStream entries = new ZipOutputStream(Files.newOutputStream(jar))) {
+            for (String name : Arrays.asList("ca.pem", "shop.pem")) {
+                entries.putNextEntry(new ZipEntry("tls/" + name));
+                Files.copy(Paths.get(certs, name), entries);
+            }
+        }
+        try (URLClassLoader loader = new URLClassLoader(new URL[] {jar.toUri().toURL()}, getClass().getClassLoader());
+                TenureServer secured = TenureServer.start("--listen-client-urls=https://127.0.0.1:0", "--cert-file=" + certs + "n1.pem",
+                        "--key-file=" + certs + "n1.key", "--trusted-ca-file=" + certs + "ca.pem")) {
+            Applications.on(secured).withClassLoader(loader)
+                    .withPropertyValues("tenure.ssl.ca-file=classpath:tls/ca.pem", "tenure.ssl.cert-file=classpath:/tls/shop.pem",
+                            "tenure.ssl.key-file=file:" + certs + "shop.key")
+                    .run(context -> context.getBean(Tenure.class).ping());
+        }
     }
 }

@@ -104,4 +104,10 @@ class ShedLockTest {
     void anErrorDoesNotCountAsAHeldLock() {
         assertThatThrownBy(() -> lock("a//b", HOUR)).isInstanceOf(InvalidArgumentException.class);
     }
+
+    @Test
+    void aShorterExtensionKeepsTheTime() {
+        assertThat(lock("kept", HOUR).orElseThrow().extend(Duration.ofMillis(100), Duration.ZERO)).isPresent();
+        assertThat(remaining("kept")).singleElement().matches(time -> time.toMinutes() >= 30);
+    }
 }

@@ -2,15 +2,25 @@ package io.tenure.spring;
 
 import static io.tenure.spring.Applications.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.Election;
 import io.tenure.LeaseFilter;
+import io.tenure.LockLostException;
 import io.tenure.Metric;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import jakarta.annotation.PreDestroy;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.scheduling.concurrent.ThreadPoolTaskScheduler;
 
 /** The client outlives the beans that use locks, even if they do not depend on it. */
@@ -68,6 +78,63 @@ class ShutdownTest {
         Applications.on(SERVER).run(context -> context.getBean(Tenure.class).lock("forgotten").acquire());
         try (Tenure other = Applications.client(SERVER)) {
             assertThat(other.leases(LeaseFilter.live())).isEmpty();
+        }
+    }
+
+    @Test
+    void aShutdownStopsAMethodBeforeItDestroysBeans() {
+        List<String> events = new CopyOnWriteArrayList<>();
+        Applications.on(SERVER, Work.class).withBean(DisposableBean.class, () -> () -> events.add("destroyed")).run(context -> {
+            Work work = context.getBean(Work.class);
+            CountDownLatch started = new CountDownLatch(1);
+            Executor newThread = task -> new Thread(task).start();
+            CompletableFuture<Void> call = CompletableFuture.runAsync(() -> work.run(() -> {
+                started.countDown();
+                assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
+                work.run(() -> events.add("cleaned up"));
+            }), newThread);
+            started.await();
+            context.close();
+            call.get();
+        });
+        assertThat(events).containsExactly("cleaned up", "destroyed");
+    }
+
+    @Test
+    void aLeaderLoopEndsBeforeTheBeans() {
+        CountDownLatch ended = new CountDownLatch(1);
+        Applications.on(SERVER).withBean(DisposableBean.class, () -> ended::await).run(context -> {
+            Election election = context.getBean(Tenure.class).election("boss");
+            CountDownLatch leading = new CountDownLatch(1);
+            new Thread(new FutureTask<>(() -> {
+                election.lead("a", leadership -> {
+                    leading.countDown();
+                    new CountDownLatch(1).await();
+                });
+                ended.countDown();
+                return null;
+            })).start();
+            leading.await();
+        });
+    }
+
+    @Test
+    void workThatContinuesKeepsItsLock() {
+        try (TenureServer server = TenureServer.start(); Tenure other = Applications.client(server)) {
+            Applications.on(server, Work.class).withPropertyValues("tenure.close-timeout=50ms").run(context -> {
+                Work work = context.getBean(Work.class);
+                Runnable awaitClose = () -> CompletableFuture.runAsync(context::close, task -> new Thread(task).start()).join();
+                assertThatThrownBy(() -> work.run(awaitClose)).isInstanceOf(LockLostException.class);
+                assertThat(other.lock("work").tryAcquire()).isNull();
+            });
+        }
+    }
+
+    @Test
+    void aMethodThatClosesItsApplicationIsNotAwaited() {
+        try (TenureServer server = TenureServer.start()) {
+            Applications.on(server, Work.class).withPropertyValues("tenure.close-timeout=1h").run(context ->
+                    assertThatThrownBy(() -> context.getBean(Work.class).run(context::close)).isInstanceOf(LockLostException.class));
         }
     }
 }

@@ -50,6 +50,9 @@ class TenureLockTest {
         @TenureLock(value = "exports", permits = 2, waitFor = "0")
         void export() {}
 
+        @TenureLock(value = "uploads", permits = 2, ephemeral = true)
+        void upload() {}
+
         @TenureLock({"accounts/#{#from}", "accounts/#{#to}"})
         void transfer(int from, int to, Runnable work) {
             work.run();
@@ -179,5 +182,11 @@ class TenureLockTest {
     void neverRunsWithoutAClient() {
         Applications.on(SERVER, Orders.class).withPropertyValues("tenure.enabled=false")
                 .run(context -> assertThatThrownBy(context.getBean(Orders.class)::read).hasMessageContaining("tenure.enabled"));
+    }
+
+    @Test
+    void anEphemeralSemaphoreLeavesNoKey() {
+        run(Orders::upload);
+        assertThat(other.list("uploads")).isEmpty();
     }
 }

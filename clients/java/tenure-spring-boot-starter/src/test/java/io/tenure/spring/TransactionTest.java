@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.HeldLock;
 import io.tenure.LockLostException;
+import io.tenure.LockTimeoutException;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import java.util.Collections;
@@ -48,6 +49,12 @@ class TransactionTest {
         public void change(Runnable work) {
             work.run();
         }
+
+        @TenureLock(value = "counter", shared = true)
+        public void read() {}
+
+        @TenureLock({"accounts/#{#from}", "accounts/#{#to}"})
+        public void transfer(int from, int to) {}
 
         @TenureLock("counter")
         public void locked(Runnable work) {
@@ -154,5 +161,27 @@ class TransactionTest {
                 status -> assertThatThrownBy(() -> counter.locked(this::incrementAndLose)).isInstanceOf(LockLostException.class)))
                 .isInstanceOf(LockLostException.class));
         assertThat(count()).isZero();
+    }
+
+    @Test
+    void laterCallsOfATransactionAddNamesAndUpgrade() {
+        try (Tenure other = Applications.client(SERVER)) {
+            run((counter, outer) -> {
+                outer.executeWithoutResult(status -> {
+                    counter.transfer(1, 2);
+                    counter.transfer(1, 3);
+                    counter.read();
+                    counter.change(this::increment);
+                    assertThat(other.list("accounts/")).hasSize(3);
+                    assertThat(other.lock("counter").shared().tryAcquire()).isNull();
+                });
+                assertThat(other.list("accounts/")).isEmpty();
+                assertThat(other.lock("counter").shared().tryAcquire()).isNotNull();
+                assertThatThrownBy(() -> outer.executeWithoutResult(status -> {
+                    counter.read();
+                    counter.change(this::increment);
+                })).isInstanceOf(LockTimeoutException.class).hasMessageContaining("deadlock");
+            });
+        }
     }
 }

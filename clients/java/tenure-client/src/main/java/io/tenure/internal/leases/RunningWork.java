@@ -8,10 +8,15 @@ import java.util.Arrays;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.BooleanSupplier;
+import java.util.function.LongSupplier;
+import java.util.function.Predicate;
 import java.util.stream.Collectors;
+import org.jspecify.annotations.Nullable;
 
 /**
  * The work that the library runs under locks: leader loops and annotated methods. A client that closes stops this work first, so that it
@@ -28,6 +33,9 @@ public final class RunningWork {
     /** When the wait for the work ends. It is 0 until the client closes. */
     private volatile long deadline;
     private volatile boolean hasTimedOut;
+    /** Is set while {@link #stopEarly} waits, and selects the threads that it does not stop. */
+    private @Nullable Predicate<Thread> mayFinish;
+    private final AtomicInteger earlyStopCount = new AtomicInteger();
 
     /**
      * Registers work of the calling thread. While the client closes, only parts of running work may start.
@@ -40,12 +48,13 @@ public final class RunningWork {
         Subscription removal = () -> remove(entry);
         mutex.lock();
         try {
-            if (isStopping() && (Clock.now() >= deadline || entries.stream().noneMatch(entry::isPartOf))) {
+            boolean mustStop = isStopping() || (mayFinish != null && !mayFinish.test(entry.thread));
+            if ((isStopping() && Clock.now() >= deadline) || (mustStop && entries.stream().noneMatch(entry::isPartOf))) {
                 throw Loop.closedError();
             }
             // A thread that has been told is cleaning up, and must not be interrupted again.
-            if (isStopping() && entries.stream().noneMatch(other -> other.thread.equals(entry.thread))) {
-                stop.run();
+            if (mustStop && entries.stream().noneMatch(other -> other.thread.equals(entry.thread))) {
+                entry.tellToStop();
             }
             entries.add(entry);
             return removal;
@@ -79,7 +88,13 @@ public final class RunningWork {
         return hasTimedOut;
     }
 
-    public boolean isStopping() {
+    /** Returns a check for a leader loop that starts now. It becomes true when the loop must end. */
+    public BooleanSupplier stopCheck() {
+        int count = earlyStopCount.get();
+        return () -> isStopping() || earlyStopCount.get() != count;
+    }
+
+    private boolean isStopping() {
         return deadline != 0;
     }
 
@@ -91,9 +106,9 @@ public final class RunningWork {
             changed.signalAll();
             if (!isStopping()) {
                 deadline = Clock.now() + timeout;
-                entries.stream().filter(entry -> !entry.thread.equals(Thread.currentThread())).forEach(entry -> Log.catching(entry.stop));
+                entries.stream().filter(entry -> !entry.thread.equals(Thread.currentThread())).forEach(Entry::tellToStop);
             }
-            awaitEnd();
+            awaitEnd(() -> deadline);
             deadline = Clock.now();
             hasTimedOut = isAnyAwaited();
             for (Entry entry : entries) {
@@ -101,6 +116,23 @@ public final class RunningWork {
                 entry.lease.hold.letExpireAtClose();
             }
         } finally {
+            mutex.unlock();
+        }
+    }
+
+    /** Like {@link #stop}, but new work may start afterwards. A later stop does not wait again for work that continues. */
+    public void stopEarly(long timeout, Predicate<Thread> mayFinish) {
+        long end = Clock.now() + timeout;
+        mutex.lock();
+        try {
+            this.mayFinish = mayFinish;
+            earlyStopCount.incrementAndGet();
+            entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
+            entries.stream().filter(entry -> entry.isAwaited && !mayFinish.test(entry.thread)).forEach(Entry::tellToStop);
+            awaitEnd(() -> end);
+            entries.forEach(entry -> entry.isAwaited = false);
+        } finally {
+            this.mayFinish = null;
             mutex.unlock();
         }
     }
@@ -115,11 +147,11 @@ public final class RunningWork {
                 .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));
     }
 
-    private void awaitEnd() {
+    private void awaitEnd(LongSupplier end) {
         boolean wasInterrupted = false;
-        while (Clock.now() < deadline && isAnyAwaited()) {
+        while (Clock.now() < end.getAsLong() && isAnyAwaited()) {
             try {
-                changed.awaitNanos(deadline - Clock.now());
+                changed.awaitNanos(end.getAsLong() - Clock.now());
             } catch (InterruptedException e) {
                 wasInterrupted = true;
             }
@@ -140,11 +172,19 @@ public final class RunningWork {
         final HeldLease lease;
         final Runnable stop;
         boolean isAwaited = true;
+        private boolean wasTold;
 
         Entry(Hold lock, HeldLease lease, Runnable stop) {
             this.lock = lock;
             this.lease = lease;
             this.stop = stop;
+        }
+
+        void tellToStop() {
+            if (!wasTold) {
+                wasTold = true;
+                Log.catching(stop);
+            }
         }
 
         boolean isPartOf(Entry other) {

@@ -23,7 +23,7 @@ import org.jspecify.annotations.Nullable;
 /** The handle for a lock whose names a thread has acquired in several calls. It is held while all these parts are held. */
 final class CombinedLock implements HeldLock {
     private final String name;
-    private final List<LockHandle> parts;
+    final List<LockHandle> parts;
 
     CombinedLock(String name, List<LockHandle> parts) {
         this.name = name;

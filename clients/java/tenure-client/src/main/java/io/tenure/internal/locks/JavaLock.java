@@ -79,7 +79,7 @@ final class JavaLock implements ThreadLock {
     }
 
     /** Returns the thread's acquisitions that have names of this lock. */
-    private List<OwnedLock> heldParts() {
+    List<OwnedLock> heldParts() {
         return owners.find(spec, owned -> !owned.isOverdueBy(0));
     }
 
@@ -137,6 +137,14 @@ final class JavaLock implements ThreadLock {
             loop.noteError(e);
             throw e;
         }
+    }
+
+    /** Locks with handles that have all names of this view. The last unlock closes them. */
+    void adopt(List<LockHandle> handles) {
+        List<OwnedLock> parts = handles.stream().map(OwnedLock::new).collect(Collectors.toList());
+        parts.forEach(part -> part.upgradedNames.addAll(part.namesToUpgrade(spec)));
+        enter(parts, Optional.empty());
+        parts.forEach(owners::add);
     }
 
     @Override

@@ -15,6 +15,7 @@ import io.tenure.internal.leases.Hold;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
@@ -43,9 +44,10 @@ public final class NamedElection implements Election {
     @Override
     public void lead(String value, Work work) throws InterruptedException {
         Arguments.present("work", work);
-        while (!core.work.isStopping()) {
+        BooleanSupplier mustEnd = core.work.stopCheck();
+        while (!mustEnd.getAsBoolean()) {
             Leadership leadership = tryCampaign(value);
-            if (leadership != null && serve((LeadershipHandle) leadership, work)) {
+            if (leadership != null && serve((LeadershipHandle) leadership, work, mustEnd)) {
                 return;
             }
             Thread.sleep(CAMPAIGN_PAUSE_MILLIS);
@@ -64,27 +66,27 @@ public final class NamedElection implements Election {
     }
 
     /** Runs one term. Returns whether the work has ended by itself. */
-    private static boolean serve(LeadershipHandle leadership, Work work) throws InterruptedException {
+    private static boolean serve(LeadershipHandle leadership, Work work, BooleanSupplier mustEnd) throws InterruptedException {
         try {
-            return TermThread.run(() -> runUntilStopped(leadership, work));
+            return TermThread.run(() -> runUntilStopped(leadership, work, mustEnd));
         } finally {
             resign(leadership);
         }
     }
 
-    private static boolean runUntilStopped(LeadershipHandle leadership, Work work) throws InterruptedException {
+    private static boolean runUntilStopped(LeadershipHandle leadership, Work work, BooleanSupplier mustEnd) throws InterruptedException {
         Interrupter interrupter = new Interrupter();
         leadership.hold.onAtRisk(leadership.loop.interrupts(), interrupter::fire);
         leadership.hold.onLost(leadership.loop.interrupts(), loss -> interrupter.fire());
         try {
-            if (leadership.isAtRisk() || !leadership.isHeld()) {
+            if (leadership.isAtRisk() || !leadership.isHeld() || mustEnd.getAsBoolean()) {
                 return false;
             }
             leadership.coverWork(interrupter::fire);
             work.run(leadership);
-            return !wasStopped(leadership, interrupter);
+            return !wasStopped(leadership, interrupter, mustEnd);
         } catch (InterruptedException | RuntimeException e) {
-            if (!wasStopped(leadership, interrupter)) {
+            if (!wasStopped(leadership, interrupter, mustEnd)) {
                 throw e;
             }
             return false;
@@ -94,9 +96,9 @@ public final class NamedElection implements Election {
     }
 
     /** The work can notice the loss, the risk or the closed client before the interrupt has come. */
-    private static boolean wasStopped(LeadershipHandle leadership, Interrupter interrupter) {
+    private static boolean wasStopped(LeadershipHandle leadership, Interrupter interrupter, BooleanSupplier mustEnd) {
         Hold hold = leadership.hold;
-        return interrupter.stop() || leadership.acquisition.core.work.isStopping()
+        return interrupter.stop() || mustEnd.getAsBoolean()
                 || (hold.isHeld() ? hold.isAtRisk() : hold.loss().kind() != Loss.Kind.RELEASED);
     }
 

@@ -1,0 +1,33 @@
+package io.tenure.internal.locks;
+
+import io.tenure.HeldLock;
+import io.tenure.Subscription;
+import io.tenure.ThreadLock;
+import java.util.Collections;
+
+/** What the modules for Spring need to run work under a lock, beyond the public API. */
+public final class AnnotatedWork {
+    private AnnotatedWork() {}
+
+    /** Interrupts the calling thread once if the lock is at risk or lost. Closing the result on that thread clears the interrupt. */
+    public static Subscription interruptAtRisk(HeldLock held) {
+        Interrupter interrupter = new Interrupter();
+        Subscription risk = held.onAtRisk(interrupter::fire);
+        Subscription loss = held.onLost(unused -> interrupter.fire());
+        return () -> {
+            interrupter.stop();
+            risk.close();
+            loss.close();
+        };
+    }
+
+    /** Returns whether the calling thread holds one of the lock's names, through any view. */
+    public static boolean holdsAnyName(ThreadLock lock) {
+        return lock instanceof JavaLock && !((JavaLock) lock).heldParts().isEmpty();
+    }
+
+    /** Locks with a handle that another thread got from this view. The calling thread must hold none of the names. */
+    public static void adopt(ThreadLock lock, HeldLock held) {
+        ((JavaLock) lock).adopt(held instanceof CombinedLock ? ((CombinedLock) held).parts : Collections.singletonList((LockHandle) held));
+    }
+}

@@ -1,0 +1,123 @@
+package io.tenure.spring;
+
+import io.tenure.HeldLock;
+import io.tenure.LockLostException;
+import io.tenure.internal.locks.AnnotatedWork;
+import java.util.Collections;
+import java.util.Map;
+import java.util.WeakHashMap;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * Extends the lock of one annotated call to the task or future that the method returns.
+ *
+ * <p>A task may never run, so it usually acquires the lock again. The lock is <i>kept</i> from the method to the task only if something
+ * else is sure to release it, such as the end of a web request.
+ */
+final class DeferredWork {
+    private static final boolean HAS_MVC = LockedCall.isPresent("org.springframework.web.servlet.HandlerMapping")
+            && LockedCall.isPresent("jakarta.servlet.ServletRequest");
+    /** Tasks that share an exclusive acquisition run one after another. */
+    private static final Map<HeldLock, Lock> MUTEXES = Collections.synchronizedMap(new WeakHashMap<>());
+
+    private final LockedCall call;
+    private final HeldLock original;
+    private final AtomicReference<@Nullable HeldLock> kept = new AtomicReference<>();
+
+    /** The calling thread must hold the lock. */
+    DeferredWork(LockedCall call) {
+        this.call = call;
+        original = call.lock.held();
+    }
+
+    /** Returns what the caller gets instead of the method's result. */
+    @Nullable Object cover(@Nullable Object result) {
+        if (result instanceof CompletionStage<?> stage && call.method.holdsUntilComplete()) {
+            return keepUntilComplete(stage);
+        }
+        Object covered = HAS_MVC && result != null ? MvcResults.cover(result, call.method, this) : null;
+        if (covered != null) {
+            return covered;
+        } else if (result instanceof Callable<?> task && call.method.returns(Callable.class)) {
+            return wrap(task);
+        } else if (result instanceof Callable || (result instanceof Future<?> future && !future.isDone())) {
+            call.method.warnOfUncoveredWork(result);
+        }
+        return result;
+    }
+
+    private CompletableFuture<Object> keepUntilComplete(CompletionStage<?> stage) {
+        HeldLock held = keep();
+        // Cancelling this future does not stop the work, so it must not release the lock.
+        CompletableFuture<Object> result = new CompletableFuture<>();
+        stage.whenComplete((value, error) -> held.closeAsync().whenComplete((released, loss) -> {
+            if (error == null && loss == null) {
+                result.complete(value);
+            } else {
+                result.completeExceptionally(error == null ? loss : error);
+            }
+        }));
+        return result;
+    }
+
+    /** Keeps the lock after the method has returned, until the task starts or {@link #release} is called. */
+    HeldLock keep() {
+        HeldLock held = original.reenter();
+        kept.set(held);
+        held.coverWork(() -> {});
+        return held;
+    }
+
+    /** Stops keeping the lock. A task that has started has its own handle. */
+    void release() {
+        HeldLock held = kept.getAndSet(null);
+        if (held != null) {
+            held.closeAsync();
+        }
+    }
+
+    /** Returns a task that runs under the lock. */
+    Callable<@Nullable Object> wrap(Callable<?> task) {
+        return () -> runTask(task::call);
+    }
+
+    <E extends Exception> @Nullable Object runTask(LockedCall.Work<E> task) throws E, InterruptedException {
+        if (AnnotatedWork.holdsAnyName(call.lock)) {
+            release();
+            return call.acquireAndRun(task);
+        }
+        HeldLock keptLock = kept.get();
+        HeldLock held = keptLock != null ? keptLock.reenter() : reenterIfHeld();
+        return held == null ? call.acquireAndRun(task) : share(held, task);
+    }
+
+    /** An outer method or a transaction can still hold the lock, and wait for the task. */
+    private @Nullable HeldLock reenterIfHeld() {
+        try {
+            return original.reenter();
+        } catch (LockLostException e) {
+            return null;
+        }
+    }
+
+    private <E extends Exception> @Nullable Object share(HeldLock held, LockedCall.Work<E> task) throws E {
+        Lock mutex = call.method.isShared() ? new ReentrantLock() : MUTEXES.computeIfAbsent(original, unused -> new ReentrantLock());
+        mutex.lock();
+        try {
+            AnnotatedWork.adopt(call.lock, held);
+            return call.runAndUnlock(() -> {
+                release();
+                return task.run();
+            });
+        } finally {
+            mutex.unlock();
+        }
+    }
+}
