@@ -28,19 +28,36 @@ public interface Codec<V> {
     }
 
     /**
-     * Stores the fields of a class or record as JSON. Types of {@code java.time} and dates become ISO 8601, and byte arrays become Base64.
-     * It ignores unknown fields and all annotations. For those, pass your own JSON library to {@link #of}.
+     * Stores the fields of a class or record as JSON, and refuses a value that would come back changed. Examples are a subclass of the
+     * declared class, and an {@code Integer} in a field of the type {@code Object}. A collection keeps its elements and their order, but
+     * can come back as another implementation of its declared type.
+     *
+     * <p>Types of {@code java.time} and dates become ISO 8601, and byte arrays become Base64. It ignores transient fields, unknown fields
+     * and all annotations. For those, pass your own JSON library to {@link #of}.
      */
-    static <V> Codec<V> json(Class<V> type) {
-        return new JsonCodec<>(type);
+    static <V> Codec<V> exact(Class<V> type) {
+        return new JsonCodec<>(JsonCodec.OnChange.REFUSE, type);
     }
 
     /**
-     * Like {@link #json(Class)}, for a generic type. Pass a complete type, or a class and its type arguments:
-     * {@code Codec<List<Cart>> codec = Codec.json(List.class, Cart.class)}.
+     * Like {@link #exact(Class)}, for a generic type. Pass a complete type, or a class and its type arguments:
+     * {@code Codec<List<Cart>> codec = Codec.exact(List.class, Cart.class)}.
      */
+    static <V> Codec<V> exact(Type type, Type... arguments) {
+        return new JsonCodec<>(JsonCodec.OnChange.REFUSE, type, arguments);
+    }
+
+    /**
+     * Like {@link #exact(Class)}, and with the same bytes, but it only logs a warning if a value would come back changed. It refuses a
+     * value that it cannot read back at all.
+     */
+    static <V> Codec<V> json(Class<V> type) {
+        return new JsonCodec<>(JsonCodec.OnChange.WARN, type);
+    }
+
+    /** Like {@link #json(Class)}, for a generic type; see {@link #exact(Type, Type...)}. */
     static <V> Codec<V> json(Type type, Type... arguments) {
-        return new JsonCodec<>(type, arguments);
+        return new JsonCodec<>(JsonCodec.OnChange.WARN, type, arguments);
     }
 
     /** Makes a codec of two functions, such as {@code Codec.of(Cart::toByteArray, Cart::parseFrom)}. */

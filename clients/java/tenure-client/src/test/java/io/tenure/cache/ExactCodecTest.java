@@ -1,0 +1,115 @@
+package io.tenure.cache;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import io.tenure.support.Logs;
+import java.math.BigDecimal;
+import java.sql.Timestamp;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.TreeSet;
+import java.util.function.Consumer;
+import org.junit.jupiter.api.Test;
+
+/** The codecs for JSON never change a value silently. */
+class ExactCodecTest {
+    static class Payment {
+        int cents = 100;
+    }
+
+    static class Refund extends Payment {
+        String reason = "secret";
+    }
+
+    static class Page extends ArrayList<String> {
+        private static final long serialVersionUID = 1L;
+        int total;
+    }
+
+    static class Cart {
+        List<Payment> payments;
+        HashSet<Payment> unordered;
+        Map<String, BigDecimal> prices;
+        Set<String> tags;
+        Runnable action;
+        Object extra;
+        Timestamp time;
+        Page page;
+        Cart parent;
+        int[] counts;
+    }
+
+    static class Action implements Runnable {
+        @Override
+        public void run() {}
+    }
+
+    private final Codec<Cart> exact = Codec.exact(Cart.class);
+
+    private static Cart cart(Consumer<Cart> change) {
+        Cart cart = new Cart();
+        change.accept(cart);
+        return cart;
+    }
+
+    private void assertRefused(String path, Consumer<Cart> change) {
+        assertThatThrownBy(() -> exact.encode(cart(change))).isInstanceOf(CodecException.class).hasMessageContaining(path);
+    }
+
+    @Test
+    void exactReturnsWhatWasPutWithTheBytesOfJson() {
+        Cart cart = new Cart();
+        cart.payments = Arrays.asList(new Payment(), null);
+        cart.unordered = new HashSet<>(Arrays.asList(new Payment(), new Payment(), new Payment()));
+        cart.unordered.iterator().next().cents = 7;
+        cart.prices = Collections.singletonMap("tea", new BigDecimal("1.000000000000000001"));
+        cart.extra = Collections.singletonMap("count", 1L);
+        cart.counts = new int[] {1};
+        byte[] bytes = exact.encode(cart);
+        assertThat(exact.decode(bytes)).usingRecursiveComparison().isEqualTo(cart);
+        assertThat(Codec.json(Cart.class).encode(cart)).isEqualTo(bytes);
+        assertThat(exact.encode(exact.decode(bytes))).hasSameSizeAs(bytes);
+    }
+
+    @Test
+    void exactRefusesEachChange() {
+        assertRefused("value.payments[] is a", cart -> cart.payments = Arrays.asList(new Refund()));
+        assertRefused("value.unordered[]", cart -> cart.unordered = new HashSet<>(Arrays.asList(new Refund())));
+        assertRefused("value.extra", cart -> cart.extra = 1);
+        assertRefused("value.extra", cart -> cart.extra = Collections.singleton("a"));
+        assertRefused("value.extra{}.value", cart -> cart.extra = Collections.singletonMap("a", new BigDecimal("1.10")));
+        assertRefused("value.extra{}.key", cart -> cart.extra = Collections.singletonMap(1L, "a"));
+        assertRefused("comparator", cart -> cart.tags = new TreeSet<>(String.CASE_INSENSITIVE_ORDER));
+        assertRefused("value.time", cart -> cart.time = Timestamp.from(Instant.ofEpochSecond(1, 1)));
+        assertRefused("value.parent", cart -> cart.parent = cart);
+        assertRefused("value.page.total", cart -> {
+            cart.page = new Page();
+            cart.page.total = 3;
+        });
+    }
+
+    @Test
+    void jsonRefusesWhatItCannotReadBack() {
+        assertThatThrownBy(() -> Codec.json(Cart.class).encode(cart(cart -> cart.action = new Action())))
+                .isInstanceOf(CodecException.class).hasMessageContaining("interfaces");
+    }
+
+    @Test
+    void jsonKeepsItsBytesAndWarnsOnce() {
+        try (Logs logs = Logs.capture()) {
+            for (int i = 0; i < 2; i++) {
+                assertThat(Codec.json(Payment.class).encode(new Refund())).asString(UTF_8).isEqualTo("{\"cents\":100}");
+            }
+            assertThat(logs.lines()).filteredOn(line -> line.contains("Refund")).singleElement().asString()
+                    .contains("WARNING", "Codec.exact").doesNotContain("secret");
+        }
+    }
+}
