@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Installs the libraries from a git clone, and runs all code blocks of the Java guide and reference on a real server.
+"""Installs the libraries from a git clone, and runs all code blocks of the Java guides and reference on a real server.
 
 TENURE_BIN names the server. A comment after `System.out.println` or `curl` is the output that the line must print.
 """
@@ -15,7 +15,7 @@ from string import Template
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-PAGES = ["docs/guides/java.md", "docs/reference/java.md"]
+PAGES = ["docs/guides/java.md", "docs/guides/spring-cache.md", "docs/reference/java.md"]
 SOURCES = ["LICENSE", "clients/java", "crates/tenure-proto/proto"]
 ENDPOINT = "127.0.0.1:2379"
 # The oldest and the newest that the starter supports.
@@ -129,7 +129,7 @@ def main() -> None:
             assert str(scratch / "repository/io/tenure") in jars, f"Maven has used another repository: {jars}"
             check_starter(blocks, jars)
         check_client(blocks["statements"], jars)
-    print(f"the examples of {' and '.join(PAGES)} work")
+    print(f"the examples of {', '.join(PAGES)} work")
 
 
 if __name__ == "__main__":

@@ -9,10 +9,14 @@ import io.tenure.LeaseFilter;
 import io.tenure.StoreFullException;
 import io.tenure.Tenure;
 import io.tenure.UnavailableException;
+import io.tenure.support.Logs;
 import io.tenure.support.Proxy;
 import io.tenure.support.SharedServer;
 import io.tenure.testing.TenureServer;
 import java.time.Duration;
+import java.util.Arrays;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 
 /** Strict caches return no older value once a write is acknowledged. */
@@ -62,6 +66,26 @@ class StrictCacheTest extends SharedServer {
                 other.put("off/" + i, "");
                 assertThat(cache.list()).hasSize(i);
             }
+        }
+    }
+
+    @Test
+    void noKindOfReadUsesTheCopyWithoutALease() {
+        tenure.allowCaches("none/");
+        other.put("none/a", "old");
+        try (Proxy proxy = Proxy.to(server.endpoint()); Tenure client = Tenure.builder().endpoints(proxy.endpoint()).build();
+                Logs logs = Logs.capture()) {
+            Cache cache = client.strictCache("none/");
+            CachedMap<String> map = client.map("none/", Codec.text()).strictlyCached(10);
+            assertThat(map.get("a")).isEqualTo("old");
+            other.disallowCaches("none/");
+            logs.await("none/", "does not allow strict caches");
+            proxy.silence();
+            other.put("none/a", "new");
+            List<CompletableFuture<?>> reads = Arrays.asList(cache.getAsync("none/a"), cache.listAsync("none/"), map.getAsync("a"),
+                    map.containsKeyAsync("a"), map.sizeAsync(), cache.getOrFillAsync("none/a", HOUR, () -> new byte[0], Runnable::run));
+            reads.forEach(read -> assertThatThrownBy(read::join).hasCauseInstanceOf(UnavailableException.class));
+            proxy.restore();
         }
     }
 

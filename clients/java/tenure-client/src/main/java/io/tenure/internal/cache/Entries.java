@@ -13,6 +13,7 @@ import io.tenure.etcd.PutRequest;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.RequestOp;
 import io.tenure.etcd.TxnRequest;
+import io.tenure.etcd.TxnResponse;
 import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.leases.Core;
@@ -51,23 +52,28 @@ final class Entries {
 
     /** Returns whether the conditions held. With a TTL of 0, it grants no lease. */
     CompletableFuture<Boolean> put(PutRequest put, long ttlMillis, Compare... conditions) {
+        return put(put, ttlMillis, onlyIf(conditions)).thenApply(TxnResponse::getSucceeded);
+    }
+
+    /** Adds the put to a transaction, which has the conditions and any other operations. */
+    CompletableFuture<TxnResponse> put(PutRequest put, long ttlMillis, TxnRequest rest) {
         if (ttlMillis == 0) {
-            return write(put.getKey(), Ops.put(put.toBuilder()), conditions);
+            return write(put.getKey(), Ops.put(put.toBuilder()), rest);
         }
         // A short lease can expire before the write arrives.
         long end = Clock.now() + core.cluster.timeout;
-        CompletableFuture<Boolean> written = core.loop.retry(
-                () -> putOnNewLease(put, ttlMillis, conditions), error -> error instanceof NotFoundException && Clock.now() < end);
+        CompletableFuture<TxnResponse> written = core.loop.retry(
+                () -> putOnNewLease(put, ttlMillis, rest), error -> error instanceof NotFoundException && Clock.now() < end);
         return Futures.recover(written, NotFoundException.class, error -> Futures.failed(
                 new UnavailableException("the TTL of " + ttlMillis + " ms ran out before the entry was written; use a longer one")));
     }
 
-    private CompletableFuture<Boolean> putOnNewLease(PutRequest put, long ttlMillis, Compare... conditions) {
+    private CompletableFuture<TxnResponse> putOnNewLease(PutRequest put, long ttlMillis, TxnRequest rest) {
         long id = EntryLeases.newId(put.getKey());
         NewLease.Builder lease = NewLease.newBuilder().setId(id).setTtlMs(ttlMillis).setHolder(core.holder).setForget(true);
         RequestOp op = Ops.put(put.toBuilder().setLease(id));
-        return core.calls.grantDetached(lease).thenCompose(granted -> write(put.getKey(), op, conditions).whenComplete((isDone, error) -> {
-            boolean mayBeInUse = error == null ? isDone : Futures.unwrap(error) instanceof UnknownOutcomeException;
+        return core.calls.grantDetached(lease).thenCompose(granted -> write(put.getKey(), op, rest).whenComplete((done, error) -> {
+            boolean mayBeInUse = error == null ? done.getSucceeded() : Futures.unwrap(error) instanceof UnknownOutcomeException;
             if (!mayBeInUse) {
                 core.revoker.release(id, "", "");
             }
@@ -75,13 +81,22 @@ final class Entries {
     }
 
     CompletableFuture<Boolean> remove(ByteString key, Compare condition) {
-        return write(key, Ops.delete(KeyRange.of(key)), condition);
+        return remove(KeyRange.of(key), onlyIf(condition)).thenApply(TxnResponse::getSucceeded);
     }
 
-    private CompletableFuture<Boolean> write(ByteString key, RequestOp op, Compare... conditions) {
+    /** After the removal of a prefix, the leases of its keys stay until they expire. */
+    CompletableFuture<TxnResponse> remove(KeyRange keyRange, TxnRequest rest) {
+        return write(keyRange.key, Ops.delete(keyRange), rest);
+    }
+
+    private static TxnRequest onlyIf(Compare... conditions) {
+        return TxnRequest.newBuilder().addAllCompare(Arrays.asList(conditions)).build();
+    }
+
+    private CompletableFuture<TxnResponse> write(ByteString key, RequestOp op, TxnRequest rest) {
         // With this order, the response has the lease without the value. The cluster keeps it for repeats, so it should be small.
         RequestOp readLease = Ops.read(KeyRange.of(key).range().setKeysOnly(true).setSortTarget(RangeRequest.SortTarget.VALUE));
-        TxnRequest txn = Ops.all(readLease, op).toBuilder().addAllCompare(Arrays.asList(conditions)).build();
+        TxnRequest txn = Ops.all(readLease, op).toBuilder().mergeFrom(rest).build();
         // A failed condition also invalidates the key, because the caller may have taken it from a cache.
         return core.store.write(txn).whenComplete((done, error) -> mirrors.forEach(mirror -> mirror.invalidate(key))).thenApply(done -> {
             if (done.getSucceeded() && !op.getRequestPut().getIgnoreLease()) {
@@ -91,7 +106,7 @@ final class Entries {
                     }
                 }
             }
-            return done.getSucceeded();
+            return done;
         });
     }
 

@@ -30,7 +30,7 @@ final class Fill {
     static final ByteString MARK = ByteString.copyFromUtf8("\0filling");
 
     /** Its TTL is how long others wait for a caller that has crashed. */
-    private static final GrantSpec FILLER = GrantSpec.of(NewLease.newBuilder().setTtlMs(5000).setForget(true));
+    static final GrantSpec FILLER = GrantSpec.of(NewLease.newBuilder().setTtlMs(5000).setForget(true));
 
     /** Completing it from outside stops the call. */
     final CompletableFuture<byte[]> result = new CompletableFuture<>();

@@ -34,8 +34,8 @@ import org.jspecify.annotations.Nullable;
  * has left.
  */
 class MapHandle<V> implements ExpiringMap<V> {
-    private final Core core;
-    private final Entries entries;
+    final Core core;
+    final Entries entries;
     private final Watches watches;
     private final ByteString prefix;
     private final Codec<V> codec;

@@ -15,7 +15,9 @@ import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
@@ -37,19 +39,24 @@ public final class Mirror {
     /** When this client last wrote something that the copy may lack. */
     private volatile long wroteAt;
 
-    private Mirror(Core core, ByteString prefix, CacheOptions options) {
+    private Mirror(Core core, ByteString prefix, CacheOptions options, Copy copy) {
         this.core = core;
         this.prefix = prefix;
         this.options = options;
         maxAge = options.isStrict() ? 0 : options.validity().toNanos();
-        KeyRange keyRange = KeyRange.prefix(prefix);
-        copy = options.maxKeys() == 0 ? new WholeCopy(core, keyRange) : new PartialCopy(core.store, keyRange, options);
-        follower = new Follower(core, keyRange, copy);
+        this.copy = copy;
+        follower = new Follower(core, KeyRange.prefix(prefix), copy);
     }
 
     public static CompletableFuture<Mirror> open(Core core, ByteString prefix, CacheOptions options) {
-        Mirror mirror = new Mirror(core, prefix, options);
+        KeyRange all = KeyRange.prefix(prefix);
+        return open(core, prefix, options, options.maxKeys() == 0 ? new WholeCopy(core, all) : new PartialCopy(core.store, all, options));
+    }
+
+    static CompletableFuture<Mirror> open(Core core, ByteString prefix, CacheOptions options, Copy copy) {
+        Mirror mirror = new Mirror(core, prefix, options, copy);
         Futures.always(mirror.closed, core.loop.onClose(mirror::close)::close);
+        Futures.always(mirror.closed, core.loop.onRepair(mirror::repair)::close);
         CompletableFuture<Mirror> opened = mirror.start().thenApply(done -> mirror);
         Futures.onFailure(opened, error -> mirror.close());
         return opened;
@@ -76,11 +83,25 @@ public final class Mirror {
         });
     }
 
+    /** An event may be half applied. A new lease counts only after the copy was loaded again. */
+    private void repair() {
+        StrictLease current = lease;
+        if (current != null) {
+            current.release();
+        }
+        follower.reload();
+    }
+
     private void grantLater() {
         if (!closed.isDone()) {
             core.loop.log.warn("the strict cache of " + Arguments.quote(prefix) + " has no lease, and asks the cluster until it gets one");
-            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop
-                    .retry(() -> closed.isDone() ? Futures.done() : grant(), error -> true, GRANT_PAUSE).thenRun(follower::reload));
+            Set<Class<?>> reported = new HashSet<>();
+            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(() -> closed.isDone() ? Futures.done() : grant(), error -> {
+                if (reported.add(error.getClass())) {
+                    core.loop.log.warn("the strict cache of " + Arguments.quote(prefix) + " cannot get a lease: " + error.getMessage());
+                }
+                return true;
+            }, GRANT_PAUSE).thenRun(follower::reload));
         }
     }
 
@@ -108,7 +129,8 @@ public final class Mirror {
         return new ClosedException("the cache of " + Arguments.quote(prefix) + " is closed; open a new one");
     }
 
-    private boolean isUsable() {
+    /** Returns whether the copy may answer now. Any thread may call this. */
+    boolean isUsable() {
         if (options.isStrict()) {
             StrictLease current = lease;
             return current != null && current.isValid();

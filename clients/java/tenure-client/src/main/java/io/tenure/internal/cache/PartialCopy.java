@@ -45,9 +45,7 @@ final class PartialCopy implements Copy {
         if (slot == null || !slot.found.isDone() || slot.found.isCompletedExceptionally()) {
             return null;
         }
-        if (!slot.wasUsed) {
-            slot.wasUsed = true;
-        }
+        slot.use();
         return slot.found.join();
     }
 
@@ -61,8 +59,17 @@ final class PartialCopy implements Copy {
         if (!keyRange.end.isEmpty()) {
             return store.load(keyRange.range()).thenApply(RangeResponse::getKvsList);
         }
-        Slot slot = slots.get(keyRange.key);
-        return (slot == null ? fetch(keyRange) : slot).found;
+        return slot(keyRange.key).found;
+    }
+
+    /** Starts to fetch the key if it has no slot. */
+    Slot slot(ByteString key) {
+        Slot slot = slots.get(key);
+        return slot == null ? fetch(KeyRange.of(key)) : slot;
+    }
+
+    boolean contains(ByteString key) {
+        return slots.containsKey(key);
     }
 
     private Slot fetch(KeyRange keyRange) {
@@ -105,6 +112,7 @@ final class PartialCopy implements Copy {
         if (slot != null && queue.remove(slot)) {
             slots.remove(slot.key);
             bytes -= slot.bytes;
+            slot.dropped.complete(null);
         }
     }
 
@@ -139,19 +147,29 @@ final class PartialCopy implements Copy {
     @Override
     public void clear() {
         slots.clear();
+        queue.forEach(slot -> slot.dropped.complete(null));
         queue.clear();
         bytes = 0;
     }
 
-    private static final class Slot {
+    /** One key, from its fetch until it changes or is evicted. */
+    static final class Slot {
         final ByteString key;
         /** Concurrent reads share it. The list is empty for a missing key. */
         final CompletableFuture<List<KeyValue>> found = new CompletableFuture<>();
+        /** Its callbacks must not use the copy. */
+        final CompletableFuture<Void> dropped = new CompletableFuture<>();
         volatile boolean wasUsed;
         long bytes;
 
         Slot(ByteString key) {
             this.key = key;
+        }
+
+        void use() {
+            if (!wasUsed) {
+                wasUsed = true;
+            }
         }
     }
 }

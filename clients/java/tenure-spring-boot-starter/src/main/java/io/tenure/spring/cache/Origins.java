@@ -1,0 +1,51 @@
+package io.tenure.spring.cache;
+
+import io.tenure.Subscription;
+import io.tenure.internal.cache.SharedCaches;
+import io.tenure.internal.cache.Version;
+import org.jspecify.annotations.Nullable;
+import org.springframework.util.ClassUtils;
+
+/**
+ * Finds out how old the data of a method can be that begins now. A transaction may read from a snapshot. With open-in-view, JPA returns
+ * entities that it has read earlier in the request. This class also works without spring-tx.
+ */
+final class Origins {
+    static final Origin UNKNOWN = new Origin(Version.UNKNOWN, null);
+
+    private static final boolean HAS_TRANSACTIONS =
+            ClassUtils.isPresent("org.springframework.transaction.TransactionExecutionListener", Origins.class.getClassLoader());
+
+    private final SharedCaches shared;
+    @SuppressWarnings("ThreadLocalUsage") // An application has one instance.
+    private final ThreadLocal<Version> requestStart = new ThreadLocal<>();
+
+    /** The data of a value is not older than this version, and may depend on the commit of this transaction. */
+    record Origin(Version since, @Nullable CacheTransaction transaction) {}
+
+    Origins(SharedCaches shared) {
+        this.shared = shared;
+    }
+
+    /** Returns whether this thread is in a transaction that is not read-only. */
+    static boolean canWrite() {
+        return HAS_TRANSACTIONS && TransactionHooks.canWrite();
+    }
+
+    Subscription beginRequest() {
+        if (requestStart.get() != null) {
+            return () -> {};
+        }
+        requestStart.set(shared.version());
+        return requestStart::remove;
+    }
+
+    Origin current() {
+        CacheTransaction transaction = HAS_TRANSACTIONS ? TransactionHooks.current(shared) : null;
+        Version request = requestStart.get();
+        if (request != null && TransactionHooks.hasEntityManager()) {
+            return new Origin(request, transaction);
+        }
+        return new Origin(transaction == null ? shared.version() : transaction.start, transaction);
+    }
+}

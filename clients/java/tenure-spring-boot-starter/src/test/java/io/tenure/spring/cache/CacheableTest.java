@@ -1,0 +1,161 @@
+package io.tenure.spring.cache;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
+import org.springframework.cache.Cache;
+
+/** Spring's annotations never return an old value after a change. */
+class CacheableTest extends TwoInstances {
+    enum Mode {
+        PLAIN, SYNC, FUTURE, SYNC_FUTURE, MONO;
+
+        Object get(Instance instance, String key, Supplier<?> body) {
+            return switch (this) {
+                case PLAIN -> instance.bean().get(key, body);
+                case SYNC -> instance.bean().getOnce(key, body);
+                case FUTURE -> instance.bean().retrieve(key, body).join();
+                case SYNC_FUTURE -> instance.bean().retrieveOnce(key, body).join();
+                case MONO -> instance.bean().publish(key, body).block();
+            };
+        }
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void instancesShareValuesAndChanges(Mode mode) {
+        mode.get(first, key, () -> null);
+        assertThat(mode.get(second, key, () -> "loaded")).isNull();
+        for (String value : List.of("a", "b", "c")) {
+            first.bean().put(key, () -> value);
+            assertThat(mode.get(second, key, () -> "loaded")).isEqualTo(value);
+        }
+        first.bean().evict(key);
+        assertThat(mode.get(second, key, () -> "loaded")).isEqualTo("loaded");
+        assertThat(mode.get(first, key, () -> "again")).isEqualTo("loaded");
+        second.bean().clear();
+        assertThat(mode.get(first, key, () -> "again")).isEqualTo("again");
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void aSlowLoadIsDiscarded(Mode mode) {
+        mode.get(first, key, overtakenBy(() -> second.bean().evict(key)));
+        assertThat(first.cache("items").get(key)).isNull();
+        mode.get(first, key, overtakenBy(() -> second.bean().clear()));
+        assertThat(first.cache("items").get(key)).isNull();
+        mode.get(first, key, overtakenBy(() -> second.bean().put(key, () -> "new")));
+        assertThat(first.get(key, "loaded")).isEqualTo("new");
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void aCallAfterAnEvictionDoesNotJoinAnOlderLoad(Mode mode) {
+        mode.get(first, key, overtakenBy(() -> {
+            second.bean().evict(key);
+            assertThat(mode.get(first, key, () -> "new")).isEqualTo("new");
+        }));
+        assertThat(second.get(key, "loaded")).isEqualTo("new");
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void aFailedLoadAffectsNoLaterCall(Mode mode) {
+        assertThatThrownBy(() -> mode.get(first, key, () -> Integer.valueOf("broken"))).hasMessageContaining("broken");
+        assertThat(mode.get(second, key, () -> "loaded")).isEqualTo("loaded");
+        second.bean().evict(key);
+        first.bean().put(key, () -> "new");
+        assertThat(second.get(key, "loaded")).isEqualTo("new");
+    }
+
+    @ParameterizedTest
+    @EnumSource(names = {"SYNC", "SYNC_FUTURE"})
+    void syncLoadsOnceInTheCluster(Mode mode) {
+        AtomicInteger loadCount = new AtomicInteger();
+        var calls = IntStream.range(0, 40).mapToObj(i -> CompletableFuture.supplyAsync(
+                () -> mode.get(i % 2 == 0 ? first : second, key, loadCount::incrementAndGet), threads)).toList();
+        assertThat(calls.stream().map(CompletableFuture::join)).containsOnly(1);
+    }
+
+    @Test
+    void aNestedSyncCallDoesNotWaitForItsCaller() {
+        assertThat(first.bean().getOnce(key, () -> first.bean().getOnce(key, () -> 1))).isEqualTo(1);
+    }
+
+    @Test
+    void overlappingPutsEvict() {
+        first.bean().put(key, overtakenBy(() -> second.bean().put(key, () -> "new")));
+        assertThat(second.get(key, "loaded")).isEqualTo("loaded");
+    }
+
+    @Test
+    void aDirectPutAfterAMissIsCheckedToo() {
+        Cache cache = first.cache("items");
+        assertThat(cache.get(key)).isNull();
+        second.bean().evict(key);
+        cache.put(key, "old");
+        assertThat(cache.get(key)).isNull();
+        cache.put(key, "new");
+        assertThat(second.cache("items").putIfAbsent(key, "other").get()).isEqualTo("new");
+    }
+
+    @Test
+    void anotherReturnTypeOrDamageIsAMiss() {
+        first.get(key, List.of("text"));
+        assertThat(second.bean().find(key, List.of(1L))).contains(List.of(1L));
+        assertThat(first.bean().find(key, null)).contains(List.of(1L));
+        first.client().put("/spring-caches/shop/values/items/String'" + key + "'", "damaged");
+        assertThat(first.bean().find(key, null)).isEmpty();
+        assertThat(second.bean().find(key, List.of(2L))).isEmpty();
+    }
+
+    @Test
+    void aPutOfAnUnsupportedValueEvicts() {
+        first.get(key, "old");
+        first.bean().put(key, Thread::currentThread);
+        assertThat(second.get(key, "loaded")).isEqualTo("loaded");
+    }
+
+    @Test
+    void hitsShareOneObjectUnlessCopiesAreOn() {
+        List<String> loaded = new ArrayList<>(List.of("a"));
+        first.get(key, loaded);
+        eventually(() -> assertThat(first.get(key, null)).isEqualTo(loaded).isNotSameAs(loaded).isSameAs(first.get(key, null)));
+        try (Instance copying = start(server, "tenure.cache.caches.items.copy-values=true")) {
+            ((List<?>) copying.get(key, null)).clear();
+            assertThat(copying.get(key, null)).isEqualTo(loaded);
+        }
+    }
+
+    @Test
+    void namespacesAndCachesHaveTheirOwnEntriesAndLimits() {
+        first.get(key, "shop");
+        try (Instance wiki = start(server,
+                "tenure.cache.namespace=wiki", "tenure.cache.caches.shortLived.ttl=500ms", "tenure.cache.caches.few.max-entries=3")) {
+            assertThat(wiki.get(key, "wiki")).isEqualTo("wiki");
+            wiki.cache("shortLived").put(key, 1);
+            eventually(() -> assertThat(wiki.cache("shortLived").get(key)).isNull());
+            IntStream.range(0, 10).forEach(i -> wiki.cache("few").put(i, i));
+            eventually(() -> assertThat(wiki.client().list("/spring-caches/wiki/values/few/")).hasSize(3));
+            wiki.cache("few/nested").put(key, 1);
+            wiki.cache("few").clear();
+            assertThat(wiki.cache("few/nested").get(key, Integer.class)).isEqualTo(1);
+        }
+    }
+
+    @Test
+    void wrongSettingsFailTheStart() {
+        assertThatThrownBy(() -> start(server, "tenure.cache.namespace=")).hasMessageContaining("1 to 64");
+        assertThatThrownBy(() -> start(server, "tenure.cache.ttl=0")).hasMessageContaining("tenure.cache: the TTL");
+        assertThatThrownBy(() -> start(server, "tenure.cache.caches.a.max-entries=0")).hasMessageContaining("caches.a: the limits");
+    }
+}
