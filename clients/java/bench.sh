@@ -3,6 +3,7 @@
 # needs JDK 17, Maven and micromamba.
 #
 #   clients/java/bench.sh [OPTION…]
+#   clients/java/bench.sh caches [--rounds N] [--seconds N] [--warm-up N]
 #
 #   --systems LIST      some of tenure,curator,redisson,redisson-fair
 #   --workloads LIST    some of these, separated by commas:
@@ -24,6 +25,13 @@
 # - A handover is a change of the holder. A lock that is not fair often returns to its last holder.
 # - A contender holds the lock for 10 µs. The run fails if two hold it at once.
 # - In `held`, each client has its own JVM. Threads are those that the client has added. CPU time is that of the whole JVM.
+#
+# The suite `caches` compares the cache managers of Tenure, Caffeine and Redisson through @Cacheable. It takes about 4 minutes, and uses the
+# redis-server in PATH, such as Debian's.
+# - One thread reads 100 cached keys in turn. A value is a record, or a list of 20 mutable objects. The systems take turns as above.
+# - CPU time is that of the calling thread. So it leaves out Redisson's I/O threads and Redis, which the elapsed time includes.
+# - Then two instances take turns to change and evict one key, 100 times for each round, with pauses of 0 to 30 ms. Each instance has two
+#   readers, and a load takes 5 ms. A read is stale if it misses a change whose @CacheEvict had returned before the read began.
 set -euo pipefail
 
 if [[ " $* " =~ \ (-h|--help)\  ]]; then exec sed -n '2,/^set /s/^# \?//p' "${BASH_SOURCE[0]}"; fi
@@ -34,13 +42,18 @@ if [ "$(stat --file-system --format=%T "$scratch")" = tmpfs ]; then
 	echo "error: $scratch is in memory, where fsync does nothing. Set TMPDIR to a directory on a disk." >&2 && exit 2
 fi
 
+if [ "${1:-}" != caches ]; then
+	PATH="$("$root/scripts/install.sh" conda redis-server=8.8.0):$PATH"
+elif ! command -v redis-server >/dev/null; then
+	echo "error: redis-server is missing. On Debian, run: apt-get install redis-server" >&2 && exit 2
+fi
+
 if [ -z "${TENURE_BIN:-}" ]; then
 	target="$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")"
 	cargo build --release --manifest-path "$root/Cargo.toml" --target-dir "$target" --bin tenure
 	export TENURE_BIN="$target/release/tenure"
 fi
-redis="$("$root/scripts/install.sh" conda redis-server=8.8.0)"
 classpath="$("$root/clients/java/build-program.sh" bench "$scratch/build")"
 
 mkdir "$scratch/data"
-PATH="$redis:$PATH" "$root/scripts/isolated.sh" java -cp "$classpath" io.tenure.bench.Main "$scratch/data" "$@"
+"$root/scripts/isolated.sh" java -cp "$classpath" io.tenure.bench.Main "$scratch/data" "$@"

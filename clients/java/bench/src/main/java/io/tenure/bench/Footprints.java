@@ -19,7 +19,7 @@ final class Footprints {
         double receive() throws IOException {
             String line = process.inputReader(UTF_8).readLine();
             if (line == null) {
-                throw new IOException("the holder for " + system.title + " has failed");
+                throw new IOException("the holder for " + system.title() + " has failed");
             }
             return Double.parseDouble(line);
         }

@@ -13,18 +13,23 @@ import org.redisson.api.RedissonClient;
 import org.redisson.config.Config;
 
 /** The compared locks. Each client has its default settings. */
-enum Library {
+enum Library implements Column {
     TENURE("Tenure", Server.TENURE),
     CURATOR("Curator", Server.ZOOKEEPER),
     REDISSON("Redisson", Server.REDIS),
     REDISSON_FAIR("Redisson, fair", Server.REDIS);
 
-    final String title;
+    private final String title;
     final Server server;
 
     Library(String title, Server server) {
         this.title = title;
         this.server = server;
+    }
+
+    @Override
+    public String title() {
+        return title;
     }
 
     Client connect(String address) {
@@ -50,10 +55,14 @@ enum Library {
         }, client::close);
     }
 
-    private static Client redisson(String address, BiFunction<RedissonClient, String, Lock> locks) {
+    static RedissonClient redissonClient(String address) {
         Config config = new Config();
         config.useSingleServer().setAddress("redis://" + address);
-        RedissonClient client = Redisson.create(config);
+        return Redisson.create(config);
+    }
+
+    private static Client redisson(String address, BiFunction<RedissonClient, String, Lock> locks) {
+        RedissonClient client = redissonClient(address);
         return new Client(name -> Mutex.of(locks.apply(client, name)), client::shutdown);
     }
 }

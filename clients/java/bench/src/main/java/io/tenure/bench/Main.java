@@ -5,6 +5,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.function.Function;
 
 /** Starts the servers, runs the workloads, and prints the table. */
 public final class Main {
@@ -28,9 +29,14 @@ public final class Main {
 
     private static Table measure(Options options, Path directory) throws Exception {
         Map<Server, String> started = new HashMap<>();
+        Function<Server, String> addresses = wanted -> started.computeIfAbsent(wanted, server -> server.start(directory));
+        return options.measuresCaches ? new CacheSuite(options, addresses).measure() : measureLocks(options, addresses);
+    }
+
+    private static Table measureLocks(Options options, Function<Server, String> servers) throws Exception {
         Map<Library, String> addresses = new TreeMap<>();
         for (Library library : options.libraries) {
-            addresses.put(library, started.computeIfAbsent(library.server, server -> server.start(directory)));
+            addresses.put(library, servers.apply(library.server));
         }
         Table table = new Table(options.libraries);
         Rates rates = new Rates(options, addresses, table);

@@ -10,6 +10,7 @@ import java.util.stream.Stream;
 final class Options {
     enum Workload { UNCONTENDED, CONTENDED, SHARED, HELD }
 
+    final boolean measuresCaches;
     int roundCount = 7;
     Duration roundTime = Duration.ofSeconds(1);
     Duration warmUpTime = Duration.ofSeconds(20);
@@ -18,10 +19,15 @@ final class Options {
     List<Library> libraries = List.of(Library.values());
 
     Options(List<String> arguments) {
-        Iterator<String> words = arguments.stream().flatMap(argument -> Stream.of(argument.split("=", 2))).iterator();
+        measuresCaches = arguments.indexOf("caches") == 0;
+        Iterator<String> words = arguments.stream().skip(measuresCaches ? 1 : 0)
+                .flatMap(argument -> Stream.of(argument.split("=", 2))).iterator();
         while (words.hasNext()) {
             String flag = words.next();
             String value = words.hasNext() ? words.next() : "";
+            if (measuresCaches && List.of("--hold", "--workloads", "--systems").contains(flag)) {
+                throw new IllegalArgumentException(flag + " applies only to locks");
+            }
             switch (flag) {
                 case "--rounds" -> roundCount = number(flag, value);
                 case "--seconds" -> roundTime = Duration.ofSeconds(number(flag, value));

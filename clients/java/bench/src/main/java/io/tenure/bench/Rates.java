@@ -51,7 +51,7 @@ final class Rates {
     }
 
     private Round.Result play(String title, Team team, Duration time) throws Exception {
-        System.err.print(title + ", " + team.system().title + ": ");
+        System.err.print(title + ", " + team.system().title() + ": ");
         Round.Result result = new Round(team.contenders(), time).run(threads);
         System.err.printf(Locale.ROOT, "%.0f locks/s, %.0f handovers/s%n", result.acquisitions(), result.handovers());
         return result;

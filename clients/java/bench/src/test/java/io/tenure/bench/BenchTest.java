@@ -50,5 +50,6 @@ class BenchTest {
         assertThatThrownBy(() -> new Options(List.of("--rounds", "0"))).hasMessageContaining("from 1 to 9999");
         assertThatThrownBy(() -> new Options(List.of("--systems"))).hasMessageContaining("tenure,curator,redisson,redisson-fair");
         assertThatThrownBy(() -> new Options(List.of("--fast"))).hasMessageContaining("unknown option --fast");
+        assertThatThrownBy(() -> new Options(List.of("caches", "--hold=1"))).hasMessageContaining("only to locks");
     }
 }
