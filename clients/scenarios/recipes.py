@@ -238,7 +238,7 @@ def visits(servers: Servers, application: Application) -> Steps:
     assert request("POST /count") == "1"
     yield
     assert request("GET /user") == f"{user} 1"
-    assert len(servers.claims(f"/sessions-by-user/{user}")) == 1
+    assert len(servers.claims(f"/web-sessions/shop/sessions-by-user/{user}")) == 1
 
 
 def scheduled_runs(servers: Servers, application: Application) -> Steps:

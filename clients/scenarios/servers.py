@@ -113,6 +113,10 @@ class Servers(Cluster):
     def revision(self) -> int:
         return int(self.post("/v3/kv/range", key=_encode("any"))["header"]["revision"])
 
+    def entry_count(self) -> int:
+        """Unlike the revision, this also counts transactions whose comparison failed."""
+        return int(_post(self.pick("leader"), "/v3/maintenance/status", {}, self._token)["raftIndex"])
+
     def contents(self) -> dict[str, tuple[str, str]]:
         """The value and the last revision of each key. For a claim, it is the token: a rewrite only wakes waiters."""
         contents = {}

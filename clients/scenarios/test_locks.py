@@ -104,6 +104,56 @@ def test_a_semaphore_has_as_many_holders_as_permits(servers, start, languages, n
         waiters[place].ok()
 
 
+def test_a_resized_semaphore_accepts_its_earlier_numbers(start, language, name):
+    operator, program = start(language), start(language)
+    operator.open()
+    program.open()
+    operator.call("lock", name=name, permits=1)
+    operator.call("resize", name=name, permits=5)
+    operator.call("resize", name=name, permits=3)
+    assert program.fails("lock", name=name, permits=4) in ("invalid", "other")
+    program.call("lock", name=name, permits=1)
+    program.call("lock", name=name, permits=5)
+    assert program.fails("lock", name=name, permits=5, timeout_ms=300) == "timeout"
+
+
+def test_a_resized_semaphore_accepts_its_first_number_after_a_compaction(servers, start, language, name):
+    servers.put(name, "1")
+    servers.put(name, "2")
+    servers.post("/v3/kv/compaction", revision=servers.revision())
+    program = start(language)
+    program.open()
+    for _ in range(2):
+        program.call("lock", name=name, permits=1)
+
+
+def test_an_ephemeral_semaphore_leaves_no_key(servers, start, languages, name):
+    drivers = [start(language) for language in languages]
+    semaphore = {"name": name, "permits": len(drivers), "ephemeral": True}
+    for driver in drivers:
+        driver.open()
+        driver.call("lock", **semaphore)
+    for driver in drivers:
+        assert driver.fails("lock", **semaphore, timeout_ms=200) == "timeout", driver
+        assert driver.fails("lock", **semaphore | {"permits": 100}, timeout_ms=200) == "timeout", driver
+    for driver in drivers:
+        driver.call("unlock", name=name)
+    servers.wait_for_queue(name, [])
+    assert servers.get(name) == (None, 0)
+
+
+def test_concurrent_readers_exclude_a_writer_until_the_last_one_leaves(start, language, name):
+    readers, writer = start(language), start(language)
+    readers.open()
+    writer.open()
+    readers.call("readers", name=name, count=50)
+    writer.send("lock", name=name)
+    for _ in range(50):
+        assert readers.call("held", name=name)["held"] and writer.is_waiting()
+        readers.call("unlock", name=name)
+    writer.ok()
+
+
 def test_a_timeout_leaves_no_claim(servers, start, language, name):
     holder, waiter = start(language), start(language)
     lease = holder.open()

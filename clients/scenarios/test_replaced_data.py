@@ -98,3 +98,24 @@ def test_copies_are_loaded_again(servers, start, start_applications, new_proxy, 
         assert application.request("POST /count") == "1"
         if application.name == "spring":
             assert application.request("POST /run?task=report&at_least_ms=0") == "ran"
+
+
+def test_a_strict_cache_without_a_lease_does_not_use_its_copy(servers, start, languages):
+    servers.tenure("cache", "allow", "cache/")
+    write(servers, "old")
+    drivers = [start(language) for language in languages]
+    for driver in drivers:
+        driver.call("cache", prefix="cache/", strict=True)
+        assert driver.call("cached", key="cache/key")["value"] == "old"
+
+    servers.kill(servers.members[0])
+    shutil.rmtree(servers.data_dir(servers.members[0]))
+    servers.start()
+    # The new server allows no strict caches, and does not know the leases that have yet to run out.
+    servers.outlast(2000)
+    for version in map(str, range(20)):
+        write(servers, version)
+        for driver in drivers:
+            driver.send("cached", key="cache/key")
+            reply = driver.reply()
+            assert reply.get("value") == version or reply.get("kind") == "unavailable", driver

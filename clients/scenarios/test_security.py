@@ -9,6 +9,7 @@ import pytest
 from cluster import members
 from processes import run
 from servers import Servers
+from waiting import wait_for
 
 
 @pytest.fixture(scope="module")
@@ -27,6 +28,8 @@ def servers(program, processes, certificates):
     servers = Servers(processes, program, members(3, "https"), flags, [f"--cacert={ca}"]).start()
     servers.tenure("role", "add", "shop")
     servers.tenure("role", "grant-permission", "shop", "readwrite", "shop/", "--prefix")
+    servers.tenure("role", "allow", "shop", "--session-namespace=shop", "--config=shop")
+    servers.tenure("put", "/config/shop", '{"color": "red"}')
     servers.tenure("user", "add", "alice:secret", "--role=shop")
     servers.tenure("user", "add", "root:root")
     servers.tenure("auth", "enable")
@@ -36,7 +39,7 @@ def servers(program, processes, certificates):
 @pytest.fixture
 def log_in(start, language, certificates):
     flags = ["--cacert", str(certificates / "ca.pem"), "--user", "alice", "--password"]
-    return lambda password: start(language, *flags, password)
+    return lambda password, endpoints=(): start(language, *flags, password, endpoints=endpoints)
 
 
 def leads(member):
@@ -57,6 +60,26 @@ def test_a_limited_user_can_use_only_its_prefix(log_in, name):
     assert holder.fails("lock", name="bank/lock") == "permission"
     holder.call("unlock", name=lock)
     assert waiter.ok()["token"] > token
+
+
+def test_a_limited_user_can_use_only_its_namespace(log_in):
+    driver = log_in("secret")
+    token = driver.call("web_create", user="admin", namespace="shop")["token"]
+    driver.call("web_increment", token=token, namespace="shop")
+    driver.call("web_end", token=token, namespace="shop")
+    for other in ({"namespace": "shop2"}, {}):
+        assert driver.fails("web_create", user="admin", **other) == "permission"
+
+
+def test_a_program_with_a_password_starts_from_its_saved_configuration(log_in, new_proxy, tmp_path):
+    proxy, file = new_proxy(), tmp_path / "shop.json"
+    log_in("secret", proxy.addresses).call("config", set="shop", file=str(file))
+    wait_for("the saved copy", file.exists)
+    with proxy.down():
+        driver = log_in("secret", proxy.addresses)
+        saved = driver.call("config", set="shop", file=str(file))
+        assert (saved["items"], saved["current"]) == ({"color": "red"}, False)
+    wait_for("the login", lambda: driver.call("config", set="shop")["current"])
 
 
 def test_a_wrong_password_is_refused(log_in):
