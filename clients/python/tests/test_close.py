@@ -10,6 +10,7 @@ from conftest import TIMEOUT, python, until
 from test_locks import queue_has, run
 
 import tenure
+from tenure import services
 from tenure._runtime import host
 
 pytestmark = pytest.mark.usefixtures("revoke_leftovers")
@@ -49,6 +50,42 @@ def test_close_renews_and_serves_a_function_until_it_ends(client, server, pool, 
         queue_has(client, 2)
     working.result()
     assert client.get("k") and not client.leader("a") and isinstance(waiting.exception(), tenure.Closed)
+
+
+def test_a_generator_finishes_and_reenters_during_a_close(client, server, pool):
+    def steps():
+        yield other.current_lock()
+        with other.current_lock().reenter() as again:
+            again.put("k", "v")
+
+    with server.client(close_timeout=600) as other:
+        for lock in other.locked("a", ttl=600)(steps)():
+            pool.submit(other.close)
+            lock.wait_lost()
+    assert client.get("k") and not client.leader("a")
+
+
+@pytest.mark.parametrize("follow", [tenure.Client.watch, tenure.Client.observe, services.follow])
+def test_close_ends_the_iterations_of_a_function(client, server, pool, start, follow):
+    def work(lock):
+        changes = follow(other, "jobs")
+        has_begun.set()
+        list(changes)
+        lock.put("k", "done")
+
+    has_begun = threading.Event()
+    with server.client(close_timeout=TIMEOUT) as other:
+        pool.submit(start, other, work)
+        assert has_begun.wait(TIMEOUT)
+    assert client.get("k") and not client.leader("a")
+
+
+def test_the_lock_of_a_function_that_ends_when_its_calls_fail_is_released(client, server, pool, start, monkeypatch):
+    monkeypatch.setattr("tenure._locks.runs.EXIT_TIMEOUT", TIMEOUT)
+    with server.client(close_timeout=0.05) as other:
+        pool.submit(start, other, lambda lock: until(lambda: not lock.put("k", "v")))
+        until(lambda: client.get("k"))
+    assert not client.leader("a")
 
 
 def test_the_lock_of_a_function_that_continues_is_not_released(client, server, pool, start):

@@ -6,6 +6,7 @@ import functools
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from conftest import TIMEOUT
 from test_locks import queue_has, run
 
 import tenure
@@ -67,9 +68,9 @@ def test_an_async_generator_holds_the_lock_and_a_loss_cancels_only_its_own_code(
     run(server, scenario)
 
 
-def test_hidden_async_work_is_covered_until_its_loop_ends(client):
+def test_hidden_async_work_is_covered_until_its_loop_ends(client, server):
     async def write():
-        await client.current_lock().put("k", "v")
+        await aio.current_lock().put("k", "v")
 
     async def steps():
         try:
@@ -81,10 +82,67 @@ def test_hidden_async_work_is_covered_until_its_loop_ends(client):
         await locked(hidden(write))()
         await anext(unfinished)
 
-    locked = client.locked("a", ttl=600)
+    aio = tenure.aio.Client(server.addresses, timeout=TIMEOUT)
+    locked = aio.locked("a", ttl=600)
     unfinished = locked(hidden(steps))()
     asyncio.run(main())
+    asyncio.run(aio.close())
     assert client.get("k").version == 2 and not client.leader("a")
+
+
+def test_a_hidden_coroutine_does_not_block_the_next_call_in_its_event_loop(client, caplog):
+    @client.locked("a", ttl=600, timeout=0)
+    @hidden
+    async def handle():
+        has_begun.set()
+        await barrier.wait()
+
+    async def main():
+        first = asyncio.create_task(handle())
+        await has_begun.wait()
+        await asyncio.gather(first, handle())
+
+    has_begun, barrier = asyncio.Event(), asyncio.Barrier(2)
+    asyncio.run(main())
+    assert "tenure.aio.Client" in caplog.text
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_context_manager_holds_the_lock_and_rolls_back_after_a_loss(client, server, order):
+    def transaction():
+        try:
+            yield
+            ends.append(bool(client.leader("a")))
+        except Exception as error:
+            ends.append(type(error))
+            raise
+
+    def steps():
+        with contextlib.contextmanager(transaction)():
+            yield client.current_lock()
+
+    async def scenario(aio):
+        async def steps():
+            with contextlib.contextmanager(transaction)():
+                yield aio.current_lock()
+
+        outer, inner = [aio.locked("a", ttl=600), contextlib.asynccontextmanager][::order]
+        async with outer(inner(steps))():
+            pass
+        with pytest.raises(tenure.LockLost):
+            async with outer(inner(steps))() as lock:
+                client.delete(lock.key)
+                await lock.wait_lost()
+
+    ends = []
+    outer, inner = [client.locked("a", ttl=600), contextlib.contextmanager][::order]
+    with outer(inner(steps))():
+        pass
+    with pytest.raises(tenure.LockLost), outer(inner(steps))() as lock:
+        client.delete(lock.key)
+        lock.wait_lost()
+    run(server, scenario)
+    assert ends == [True, tenure.LockLost] * 2
 
 
 def test_the_consumer_of_a_returned_generator_can_take_the_lock(client, caplog):

@@ -87,6 +87,7 @@ def test_no_client_from_the_environment_reaches_the_real_cluster(client, server,
 import os, subprocess, sys, pytest, tenure
 real = os.environ["TENURE_ENDPOINTS"]
 unused, connected, secure = (tenure.Client(timeout=60, tls=tls) for tls in (None, None, tenure.Tls()))
+passed = tenure.Client(real.split(","), timeout=60)
 cache = connected.cache("k", max_age=0)
 
 @pytest.fixture(scope="session", autouse=True)
@@ -100,14 +101,32 @@ def around_the_server():
 
 def test_writes(tenure_client, monkeypatch):
     subprocess.run([sys.executable, "-c", "import tenure; tenure.Client(timeout=60).put('k', 'child')"], check=True)
+    passed_later = tenure.Client(f"http://{real}", timeout=60)
     monkeypatch.setenv("TENURE_ENDPOINTS", real)
-    for client in unused, connected, secure, tenure.Client(timeout=60):
+    for client in unused, connected, secure, passed, passed_later, tenure.Client(timeout=60):
         client.put("k", "test")
-    assert tenure_client.get("k").version == cache.get("k").version == 5
-    assert tenure.Client(real, timeout=60).get("k").value == b"real"
+    assert tenure_client.get("k").version == cache.get("k").version == 7
+    assert tenure.Client(real.replace("127.0.0.1", "localhost"), timeout=60).get("k").value == b"real"
     monkeypatch.setenv("TENURE_ENDPOINTS", "127.0.0.1:1")
     assert tenure.Client()._cores.endpoints[0].text == "127.0.0.1:1"
 """
     client.put("k", "real")
     done = run(tmp_path, code, TENURE_ENDPOINTS=server.addresses[0])
     assert done.returncode == 0 and client.get("k").version == 1, done.stdout
+
+
+def test_isolation_covers_imports_and_tests_without_fixtures(client, server, tmp_path):
+    code = """
+import tenure
+
+def test_without_fixture():
+    tenure.Client(timeout=60).put("k", "test")
+
+def test_same_server(tenure_server):
+    assert tenure.Client(tenure_server.endpoint, timeout=60).get("k").version == 2
+"""
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntenure_isolate = true")
+    (tmp_path / "conftest.py").write_text("import tenure; tenure.Client(timeout=60).put('k', 'import')")
+    done = run(tmp_path, code, TENURE_ENDPOINTS=server.addresses[0], TMPDIR=str(tmp_path))
+    assert done.returncode == 0 and not client.get("k") and not servers(tmp_path), done.stdout
+    assert "ERROR: TENURE_BIN is '/missing'" in run(tmp_path, code, TENURE_BIN="/missing").stderr

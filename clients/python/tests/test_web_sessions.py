@@ -6,7 +6,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import TIMEOUT, Cluster, until
+from conftest import TIMEOUT, Cluster, python, until
 
 import tenure
 from tenure._core import Core
@@ -245,3 +245,16 @@ def test_data_that_json_changes_causes_one_warning(sessions, caplog):
     for _ in range(2):
         sessions.create(data={"by number": {7: "secret"}, "pair": (1, 2), "plain": [1.5, None]})
     assert caplog.text.count("JSON changes") == 2 and "secret" not in caplog.text
+
+
+@pytest.mark.parametrize("setup", ["pass", "logging.basicConfig()"])
+def test_adapters_show_a_missing_namespace_once_with_any_logging(setup):
+    code = f"""
+import logging, sys, django.conf
+sys.stderr = sys.stdout
+{setup}
+django.conf.settings.configure()
+import tenure.asgi, tenure.django
+tenure.asgi.SessionMiddleware(print, tenure.Client())
+"""
+    assert python(code).count("no namespace") == 2

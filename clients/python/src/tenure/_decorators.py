@@ -4,7 +4,16 @@ import contextlib
 import functools
 import inspect
 import sys
-from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Coroutine, Generator
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Generator,
+    Iterator,
+)
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
@@ -12,11 +21,11 @@ from . import _arguments as arguments
 from ._arguments import Text
 from ._handles import LockBase
 from ._runtime.log import warn_once
-from .errors import InvalidArgument
+from .errors import InvalidArgument, LockLost
 
 _T = TypeVar("_T")
 _P = ParamSpec("_P")
-_G = TypeVar("_G", bound=AsyncIterable[Any])
+_G = TypeVar("_G", bound=AsyncIterable[Any] | AbstractAsyncContextManager[Any])
 
 _Function = Callable[..., Any]
 _Name = Text | Callable[..., Text]
@@ -32,23 +41,39 @@ class AsyncDecorator(Protocol):
     def __call__(self, function: Callable[_P, _G], /) -> Callable[_P, _G]: ...
 
 
-def for_threads(name: _Name, take: _Take, take_async: _TakeAsync, function: _Function) -> _Function:
+def for_threads(name: _Name, take: _Take, function: _Function) -> _Function:
     arguments.function(function)
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
         raise InvalidArgument(f"{function!r} must not be async. Async functions need tenure.aio.Client.")
-    wrapper = _generator(name, take, function) if _yields(function) else _plain(name, take, take_async, function)
-    return functools.wraps(function)(wrapper)
+
+    def enter(*positional: Any, **named: Any) -> Iterator[Any]:
+        with function(*positional, **named) as value:
+            yield value
+
+    if _is_made_by(contextlib.contextmanager, function):
+        return functools.wraps(function)(contextlib.contextmanager(_generator(name, take, enter)))
+    wrap = _generator if inspect.isgeneratorfunction(function) else _plain
+    return functools.wraps(function)(wrap(name, take, function))
 
 
 def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
-    if inspect.isasyncgenfunction(function):
-        return functools.wraps(function)(_async_generator(name, take, function))
-    if inspect.iscoroutinefunction(function):
-        return functools.wraps(function)(_coroutine(name, take, function))
+    async def enter(*positional: Any, **named: Any) -> AsyncIterator[Any]:
+        async with function(*positional, **named) as value:
+            yield value
+
+    # Another decorator can hide the kind of the function.
+    for layer in _layers(function):
+        if _is_made_by(contextlib.asynccontextmanager, layer):
+            return functools.wraps(function)(contextlib.asynccontextmanager(_async_generator(name, take, enter)))
+        if inspect.isasyncgenfunction(layer):
+            return functools.wraps(function)(_async_generator(name, take, function))
+        if inspect.iscoroutinefunction(layer):
+            return functools.wraps(function)(_coroutine(name, take, function))
     raise InvalidArgument(f"{function!r} must be an async function. Others need tenure.Client.")
 
 
-def _plain(name: _Name, take: _Take, take_async: _TakeAsync, function: _Function) -> _Function:
+def _plain(name: _Name, take: _Take, function: _Function) -> _Function:
+    """It must not cover async results. The next call would block the event loop that the holder needs."""
     # Another decorator can hide that the whole body runs later.
     wraps_generator = _yields(inspect.unwrap(function))
 
@@ -56,12 +81,8 @@ def _plain(name: _Name, take: _Take, take_async: _TakeAsync, function: _Function
         chosen = _choose(name, positional, named)
         with take(chosen) as lock, lock._running():
             result = function(*positional, **named)
-        if inspect.iscoroutine(result):
-            return _coroutine(chosen, take_async, lambda: result)()
         if wraps_generator and inspect.isgenerator(result):
             return _generator(chosen, take, lambda: result)()
-        if wraps_generator and inspect.isasyncgen(result):
-            return _async_generator(chosen, take_async, lambda: result)()
         if _is_deferred(result) or (
             wraps_generator and isinstance(result, AbstractContextManager | AbstractAsyncContextManager)
         ):
@@ -90,7 +111,7 @@ def _generator(name: _Name, take: _Take, function: _Function) -> _Function:
             step, value = inner.send, None
             try:
                 while True:
-                    lock.check()
+                    lock._entry.check_protects()
                     try:
                         with lock._running():
                             item = step(value)
@@ -101,9 +122,15 @@ def _generator(name: _Name, take: _Take, function: _Function) -> _Function:
                     except GeneratorExit:
                         raise
                     except BaseException as error:
-                        if lock.loss:
+                        # A cancellation or a request to exit must not become `LockLost`.
+                        if lock.loss and not isinstance(error, Exception):
                             raise
                         step, value = inner.throw, error
+            except LockLost as loss:
+                # Unlike `close`, this runs a rollback in `except Exception`.
+                with lock._running(), contextlib.suppress(StopIteration):
+                    inner.throw(loss)
+                raise
             finally:
                 with lock._running():
                     inner.close()
@@ -120,6 +147,7 @@ def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Fun
             step, value = functools.partial(_first_step, inner), None
             try:
                 while True:
+                    lock.check()
                     try:
                         # A loss cancels the task in this block. Between the steps, that task runs the consumer's code.
                         async with lock.reenter():
@@ -132,9 +160,14 @@ def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Fun
                     except GeneratorExit:
                         raise
                     except BaseException as error:
-                        if lock.loss:
+                        # A cancellation or a request to exit must not become `LockLost`.
+                        if lock.loss and not isinstance(error, Exception):
                             raise
                         step, value = inner.athrow, error
+            except LockLost as loss:
+                with lock._running(), contextlib.suppress(StopAsyncIteration):
+                    await inner.athrow(loss)
+                raise
             finally:
                 with lock._running():
                     await inner.aclose()
@@ -156,6 +189,17 @@ def _choose(name: _Name, positional: tuple[Any, ...], named: dict[str, Any]) -> 
     return name(*positional, **named) if callable(name) else name
 
 
+def _layers(function: _Function | None) -> Iterator[_Function]:
+    while function is not None:
+        yield function
+        function = getattr(function, "__wrapped__", None)
+
+
+def _is_made_by(decorator: _Function, function: _Function) -> bool:
+    """All wrappers from one decorator share their code."""
+    return getattr(function, "__code__", None) is decorator(function).__code__
+
+
 def _yields(function: _Function) -> bool:
     return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
 
@@ -167,6 +211,7 @@ def _is_deferred(result: object) -> bool:
 def _warn_uncovered(function: _Function) -> None:
     """The result may only deliver finished data. With a lock around it, a consumer that takes this lock would deadlock."""
     warn_once(
-        "%s returns work that runs after its lock is released. Put `locked` directly on a function that yields or awaits.",
+        "%s returns work that runs after its lock is released. Put `locked` directly on a function that yields or awaits. "
+        "Async functions need tenure.aio.Client.",
         getattr(function, "__qualname__", type(function).__name__),
     )

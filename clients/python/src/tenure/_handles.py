@@ -48,8 +48,9 @@ class Source(Protocol[_T]):
 
 
 class IteratorBase(Generic[_T]):
-    def __init__(self, runner: Runner, watch: Source[_T]) -> None:
-        self._runner = runner
+    def __init__(self, core: Core, watch: Source[_T]) -> None:
+        self._runner = core.runner
+        self._runs = core.runs
         self._watch = watch
         self._is_closed = False
 
@@ -104,7 +105,7 @@ class ClientBase:
         arguments.milliseconds("timeout", timeout, 0.001)
         close_timeout = arguments.seconds("close_timeout", close_timeout)
         self._cores = Cores(endpoint.parse(endpoints, tls), login, timeout, close_timeout)
-        if endpoints is None:
+        if endpoints is None or redirect.is_in_environment(self._cores):
             redirect.add(self._cores)
 
     @property

@@ -1,6 +1,7 @@
 """Lets the pytest plugin send all clients that take their endpoints from the environment to the server of the tests."""
 
 import contextlib
+import os
 import re
 import weakref
 from collections.abc import Iterator
@@ -28,6 +29,17 @@ def add(client: Cores) -> None:
         client.move_to(_REDIRECTS[-1].target)
 
 
+def is_in_environment(client: Cores) -> bool:
+    """A program can also read the variable itself, and pass its value then or later."""
+    values = [os.environ.get(endpoint.VARIABLE, ""), *(redirect.replaced for redirect in _REDIRECTS)]
+    addresses = set(map(_address, ",".join(values).split(",")))
+    return any(_address(one.text) in addresses for one in client.endpoints)
+
+
+def _address(text: str) -> str:
+    return text.strip().rpartition("://")[2].rstrip("/")
+
+
 def is_active() -> bool:
     return bool(_REDIRECTS)
 
@@ -35,7 +47,7 @@ def is_active() -> bool:
 @contextlib.contextmanager
 def to(target: str) -> Iterator[None]:
     """The clients do not move back at the end, because cleanup code could then reach the real cluster."""
-    _REDIRECTS.append(_Redirect(target, endpoint.from_environment()))
+    _REDIRECTS.append(_Redirect(target, os.environ.get(endpoint.VARIABLE, "")))
     try:
         for client in list(_CLIENTS):
             client.move_to(target)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
-from . import _callbacks, _decorators, _upgrades, _watch, aio
+from . import _callbacks, _decorators, _upgrades, _watch
 from . import _kv as kv
 from ._arguments import Text
 from ._blocks import Block, CallSite
@@ -129,6 +129,7 @@ class Lock(LockBase, _Waits):
             self._runner.clean_up(end, what)
         except Closed:
             if not entry.is_released:
+                self._core.runs.note_refused_release(entry)
                 entry.check()
 
     def __enter__(self) -> Self:
@@ -259,7 +260,7 @@ class _Iterator(IteratorBase[_T]):
     def __next__(self) -> _T:
         try:
             while (item := self._take()) is None:
-                self._runner.block(self._watch.fill())
+                self._runner.block(self._runs.wait_for_change(self._watch.fill))
         except Closed:
             raise StopIteration from None
         return item
@@ -365,7 +366,7 @@ class Client(ClientBase, _Closing):
         """Reports all changes after this call, or from a revision on."""
         start = arguments.number("start_revision", start_revision)
         watch = _watch.Watch(self._core.watches, arguments.key_range(key, prefix), start)
-        return self._runner.open(watch.open(), _watch.Watch.close, functools.partial(Watch, self._runner))
+        return self._runner.open(watch.open(), _watch.Watch.close, functools.partial(Watch, self._core))
 
     def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Cache:
         """A `strict` cache returns no older value once a write is acknowledged. The prefix must allow that."""
@@ -420,7 +421,7 @@ class Client(ClientBase, _Closing):
     def watch_leases(self, *, ids: Iterable[int] | None = None, key_prefix: Text = "") -> LeaseWatch:
         """Reports leases that are granted, get their resource, are late or end after this call."""
         watch = lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
-        return self._runner.open(watch.open(), type(watch).close, functools.partial(LeaseWatch, self._runner))
+        return self._runner.open(watch.open(), type(watch).close, functools.partial(LeaseWatch, self._core))
 
     def lock(
         self,
@@ -462,7 +463,7 @@ class Client(ClientBase, _Closing):
             core = self._core
             return _open(core, options.start_run(core, chosen), core.locks.release, Lock)
 
-        return functools.partial(_decorators.for_threads, name, take, functools.partial(aio._start_run, self, options))
+        return functools.partial(_decorators.for_threads, name, take)
 
     def current_lock(self) -> Lock:
         """The lock of the innermost function that `locked` or `lead` runs. Raises `RuntimeError` outside of one."""
@@ -516,7 +517,8 @@ class Client(ClientBase, _Closing):
         while True:
             yield leader
             try:
-                leader = self._runner.block(queue.next_leader(self._core.watches, arguments.name(name), leader))
+                change = functools.partial(queue.next_leader, self._core.watches, arguments.name(name), leader)
+                leader = self._runner.block(self._core.runs.wait_for_change(change))
             except Closed:
                 return
 

@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -48,6 +49,49 @@ class Server:
     log: Path
 
 
+# The server that `tenure_isolate` has started.
+_early_server: Server | None = None
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini(
+        "tenure_isolate", "use the test server of Tenure for all imports and tests", type="bool", default=False
+    )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """This runs before pytest imports conftest.py, and before pytest-django imports the project."""
+    _isolate(early_config)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_configure(config: pytest.Config) -> None:
+    """A plugin that conftest.py loads misses the earlier hook."""
+    _isolate(config)
+
+
+def _isolate(config: pytest.Config) -> None:
+    global _early_server
+    if _early_server or not config.getini("tenure_isolate"):
+        return
+    stack = contextlib.ExitStack()
+    config.add_cleanup(stack.close)
+    folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-")))
+    try:
+        _early_server = stack.enter_context(_run(_program(), folder))
+    except pytest.fail.Exception as error:
+        stack.close()
+        raise pytest.UsageError(error.msg) from None
+    stack.callback(_forget_early_server)
+    stack.enter_context(_redirected(_early_server.endpoint))
+
+
+def _forget_early_server() -> None:
+    global _early_server
+    _early_server = None
+
+
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Other fixtures of a test can start before the server, and end after it. They must not reach a real cluster either."""
     if not _redirect.is_active() and _uses_server(item):
@@ -73,10 +117,13 @@ def _redirected(endpoint: str) -> Iterator[None]:
 def tenure_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """A Tenure server on a free port, for all tests of this process. Sets TENURE_ENDPOINTS to it.
 
-    All clients without explicit endpoints move to it, also those that already exist.
+    All clients with endpoints from the environment move to it, also those that already exist.
 
     The program is TENURE_BIN, or `tenure` on the PATH.
     """
+    if _early_server:
+        yield _early_server
+        return
     with _run(_program(), tmp_path_factory.mktemp("tenure")) as server, _redirected(server.endpoint):
         yield server
 

@@ -79,7 +79,7 @@ class Entry(Hold):
         """Whether it counts as lost only because the client is closing. The lock still protects its work."""
         return self.ended is CLOSING and not self.is_released and not self.claim.loss()
 
-    def _check_can_write(self) -> None:
+    def check_protects(self) -> None:
         if not self.is_stopping:
             self.check()
 
@@ -88,20 +88,20 @@ class Entry(Hold):
             raise self.claim.error(loss)
 
     async def reenter(self) -> "Entry":
-        self.check()
+        self.check_protects()
         return Entry(self.acquisition, self.claim, lambda _: self.reenter())
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
-        self._check_can_write()
+        self.check_protects()
         return await self.claim.txn(request)
 
     async def proclaim(self, value: Text) -> None:
         put = kv.Put(self.claim.key, arguments.candidate(value), lease=self.claim.lease.id)
-        self._check_can_write()
+        self.check_protects()
         await self.claim.txn(kv.txn([], [put]), with_id=True)
 
     async def choose_next(self, value: Text) -> None:
-        self._check_can_write()
+        self.check_protects()
         await self.claim.choose_next(arguments.candidate(value))
 
 

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from .._leases.grants import Leases
 from .._leases.hold import CLOSING, Hold
@@ -16,6 +16,11 @@ from .._runtime.log import log
 from .._runtime.owner import Owner
 from .._runtime.runner import Work, closed, within
 from .acquisition import Entry
+
+T = TypeVar("T")
+
+# After the close timeout, calls fail. A function that ends because of that within this time still has its lock released.
+EXIT_TIMEOUT = 1.0
 
 
 @dataclass(eq=False)
@@ -50,22 +55,32 @@ class Runs:
         return self._start(take, Owner.current(), is_nested)
 
     async def _start(self, take: Callable[[], Work[Entry]], owner: Owner, is_nested: bool) -> Entry:
-        task = asyncio.current_task()
-        assert task
-        if not is_nested:
-            if self.is_closing:
-                raise closed()
-            self._waiting.add(task)
-        try:
-            entry = await take()
-        finally:
-            self._waiting.discard(task)
+        entry = await (take() if is_nested else self._until_closing(take))
         self._runs[entry] = Run(entry, owner)
         entry.on_released = self._forget
         return entry
 
+    def wait_for_change(self, wait: Callable[[], Work[T]]) -> Work[T]:
+        """A run that iterates over a watch does not look at its lock. The end of the iteration tells it to stop."""
+        return self._until_closing(wait) if self.current() else wait()
+
+    async def _until_closing(self, work: Callable[[], Work[T]]) -> T:
+        if self.is_closing:
+            raise closed()
+        task = asyncio.current_task()
+        assert task
+        self._waiting.add(task)
+        try:
+            return await work()
+        finally:
+            self._waiting.discard(task)
+
+    def note_refused_release(self, entry: Entry) -> None:
+        """The client no longer accepts calls, but it may not have revoked its sessions yet."""
+        self._leases.cluster.runner.post(self._forget, entry)
+
     def _forget(self, entry: Entry) -> None:
-        del self._runs[entry]
+        self._runs.pop(entry, None)
         self._changed.set()
 
     @contextlib.contextmanager
@@ -110,6 +125,9 @@ class Runs:
         for run in self._runs.values():
             for entry in run.entry.acquisition.entries:
                 entry.end(CLOSING)
+        await self._wait_for_runs(timeout)
+
+    async def _wait_for_runs(self, timeout: float) -> None:
         with contextlib.suppress(TimeoutError):
             async with within(timeout):
                 while not all(run.has_called_close for run in self._runs.values()):
@@ -118,6 +136,7 @@ class Runs:
 
     async def abandon(self) -> None:
         """Lets the locks of the remaining runs expire."""
+        await self._wait_for_runs(EXIT_TIMEOUT)
         for entry in (run.entry for run in self._runs.values() if not run.entry.is_released):
             log(logging.WARNING, "%s is left to expire, because its function still runs", entry.claim.request.title)
             self._leases.let_go(entry.acquisition.session, "the client was closed")

@@ -16,6 +16,7 @@ from .http2 import Connection
 from .proxy import Proxy
 from .tls import Credentials, Tls
 
+VARIABLE = "TENURE_ENDPOINTS"
 DEFAULT = "127.0.0.1:2379"
 # How long one address has before the next is tried too.
 HEDGE_DELAY = 0.25
@@ -26,16 +27,12 @@ LOOKUP_TIMEOUT = 0.5
 _Address = tuple[int, int, Any]
 
 
-def from_environment() -> str:
-    return os.environ.get("TENURE_ENDPOINTS", "").strip(", ") or DEFAULT
-
-
 def parse(endpoints: str | Sequence[str] | None, tls: Tls | None) -> list["Endpoint"]:
     if not isinstance(tls, Tls | None):
         raise InvalidArgument("tls must be like tenure.Tls(ca='ca.pem')")
     origin = ""
     if endpoints is None:
-        endpoints, origin = from_environment(), " in TENURE_ENDPOINTS"
+        endpoints, origin = os.environ.get(VARIABLE, "").strip(", ") or DEFAULT, f" in {VARIABLE}"
     if isinstance(endpoints, str):
         endpoints = [endpoint.strip() for endpoint in endpoints.split(",")]
     if not isinstance(endpoints, Sequence) or not endpoints or not all(isinstance(e, str) for e in endpoints):

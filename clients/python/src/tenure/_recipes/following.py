@@ -4,6 +4,7 @@ restores and forks.
 
 import asyncio
 import contextlib
+import functools
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any, Generic, Self, TypeVar
@@ -218,7 +219,7 @@ class Following(_Handle[T]):
                 version = feed.version
                 yield feed.latest()
                 feed = self._ready()
-                feed.core.runner.block(feed.changed(version))
+                feed.core.runner.block(feed.core.runs.wait_for_change(functools.partial(feed.changed, version)))
 
     def close(self) -> None:
         """Stops the updates, and ends all iterations."""

@@ -46,6 +46,14 @@ def warn_once(message: str, *arguments: str) -> None:
     log(logging.WARNING, message, *arguments)
 
 
+def show_if_unhandled(message: str, *arguments: str) -> None:
+    """Writes a logged warning to stderr if no handler has got it. Django and uvicorn configure only their own loggers."""
+    handlers = [*LOGGER.handlers, *logging.root.handlers]
+    is_unhandled = LOGGER.propagate and all(isinstance(handler, logging.NullHandler) for handler in handlers)
+    if is_unhandled and LOGGER.isEnabledFor(logging.WARNING) and logging.lastResort:
+        logging.lastResort.handle(logging.makeLogRecord({"msg": f"tenure: {message}", "args": arguments}))
+
+
 def _launch(loop: Loop) -> None:
     """One writer runs at a time, so that the records stay in order."""
     backlog = _BACKLOGS[loop]

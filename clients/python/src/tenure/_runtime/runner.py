@@ -203,7 +203,9 @@ class Runner:
         self.post(self._start, job, wake)
 
     def _start(self, job: "_Job[T]", wake: host.Action) -> None:
-        if not self._is_finishing:
+        if self._is_finishing:
+            self._wake(wake)
+        else:
             job.start(lambda: self._wake(wake))
 
     def _wake_at_end(self, wake: host.Action) -> None:
