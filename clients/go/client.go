@@ -46,6 +46,8 @@ type Client struct {
 	closeEtcd    func() error
 	closeTimeout time.Duration
 	defersLogin  bool
+	// startedInOutage says that the login of Connect got no answer.
+	startedInOutage bool
 	// warnings has the messages of warnOnce.
 	warnings sync.Map
 
@@ -154,9 +156,13 @@ func (c *Client) start(etcd *clientv3.Client) error {
 // If the configuration has no endpoints, it uses those in TENURE_ENDPOINTS, which are separated by commas. etcd's client logs nothing
 // unless the configuration has a logger.
 func Connect(config clientv3.Config, options ...Option) (*Client, error) {
+	c, err := newClient(options)
+	if err != nil {
+		return nil, err
+	}
 	if len(config.Endpoints) == 0 {
 		var guards []grpc.DialOption
-		config.Endpoints, guards = environment.Endpoints()
+		config.Endpoints, guards = environment.Endpoints(c.warnOnce)
 		config.DialOptions = slices.Concat(config.DialOptions, guards)
 	}
 	if len(config.Endpoints) == 0 {
@@ -184,13 +190,10 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	// With windows of a fixed size, gRPC does not send a ping after each response to measure the bandwidth.
 	windows := []grpc.DialOption{grpc.WithStaticStreamWindowSize(4 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
 	config.DialOptions = slices.Concat(windows, []grpc.DialOption{grpc.WithUserAgent(userAgent())}, config.DialOptions)
-	c, err := newClient(options)
-	if err != nil {
-		return nil, err
-	}
 	etcd, err := newEtcd(config)
 	if c.defersLogin && isUnanswered(err) && (config.Context == nil || !hasEnded(config.Context)) {
 		c.log.Warn("the login got no answer; the next request will log in", "error", err)
+		c.startedInOutage = true
 		etcd, err = newEtcdWithoutLogin(config)
 	}
 	if isUnanswered(err) {
@@ -256,7 +259,7 @@ func signal(channel chan<- struct{}) {
 // awaitCleanup runs a cleanup in the background, and waits for it unless the cluster is slow.
 func awaitCleanup(cleanUp func()) { awaitCleanupAfter(context.Background(), cleanUp) }
 
-// awaitCleanupAfter is like briefly, but waits less if the deadline of the call has passed.
+// awaitCleanupAfter is like awaitCleanup, but waits less if the deadline of the call has passed.
 func awaitCleanupAfter(call context.Context, cleanUp func()) {
 	limit := time.Second
 	if errors.Is(call.Err(), context.DeadlineExceeded) {

@@ -55,7 +55,7 @@ func TestCloseServesALeaderUntilItReturnsAndThenReleases(t *testing.T) {
 	fails(t, errOf(campaign()), tenure.ErrClosed)
 	later := time.Now().Add(leader.Remaining() + time.Second)
 	c.until("the leadership is renewed", func() bool { return time.Now().Add(leader.Remaining()).After(later) })
-	must(leader.Txn(leader.Context()).Then(clientv3.OpPut("last", "")).Commit())(t)
+	must(leader.Txn(context.WithoutCancel(leader.term)).Then(clientv3.OpPut("last", "")).Commit())(t)
 
 	close(leader.steps)
 	must(closed())(t)
@@ -63,6 +63,29 @@ func TestCloseServesALeaderUntilItReturnsAndThenReleases(t *testing.T) {
 	fails(t, receive(t, leader.result), tenure.ErrClosed)
 	fails(t, byHand.Err(), tenure.ErrClosed)
 	equal(t, c.keyCount(admin, "a/"), 1)
+}
+
+func TestCloseStopsWorkThatWatchesOnlyItsLeadership(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	client := c.connect(clientv3.Config{}, tenure.WithCloseTimeout(time.Hour))
+	waiting, polling := c.leader(client, "e/1", time.Hour), c.leader(client, "e/2", time.Hour)
+	resigned := make(chan error, 1)
+	waiting.steps <- func() {
+		<-waiting.Context().Done()
+		resigned <- waiting.Resign(waiting.Context())
+	}
+	polling.steps <- func() {
+		for polling.Err() == nil && ctx.Err() == nil {
+			time.Sleep(5 * time.Millisecond)
+		}
+	}
+	close(waiting.steps)
+	close(polling.steps)
+	must(background(t, func() (any, error) { return nil, client.Close() })())(t)
+	ok(t, receive(t, resigned))
+	fails(t, receive(t, waiting.result), tenure.ErrClosed)
+	fails(t, receive(t, polling.result), tenure.ErrClosed)
+	equal(t, c.keyCount(admin, "e/"), 0)
 }
 
 func TestCloseLetsTheLeaseOfARunningLeaderExpire(t *testing.T) {

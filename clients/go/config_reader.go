@@ -24,6 +24,9 @@ import (
 // comparisonInterval is how often keys without events are read again. A watch shows neither an outage nor a restore.
 const comparisonInterval = 5 * time.Second
 
+// outageReadTimeout limits the first read if Connect has already waited for the cluster, and there is a saved version.
+const outageReadTimeout = time.Second
+
 // ConfigReader has the latest version of a configuration set. If the cluster is unreachable, or the set is deleted or damaged, it keeps
 // the last good version.
 type ConfigReader struct {
@@ -49,7 +52,7 @@ func (c *Client) FollowConfig(ctx context.Context, set, file string) (*ConfigRea
 		return nil, err
 	}
 	r := &ConfigReader{client: c, file: file, changed: make(chan struct{})}
-	read, err := r.update(ctx, []string{set})
+	read, err := r.firstUpdate(ctx, set)
 	if err != nil {
 		if file == "" || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrPermission) && !errors.Is(err, context.DeadlineExceeded) {
 			return nil, err
@@ -64,6 +67,17 @@ func (c *Client) FollowConfig(ctx context.Context, set, file string) (*ConfigRea
 	r.ctx, r.cancel = context.WithCancel(c.ctx)
 	go r.run(read)
 	return r, nil
+}
+
+func (r *ConfigReader) firstUpdate(ctx context.Context, set string) (chain, error) {
+	if r.client.startedInOutage && r.client.login.last.Load() == nil {
+		if _, _, err := loadConfig(r.file); err == nil {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeoutCause(ctx, outageReadTimeout, r.client.noAnswer(outageReadTimeout))
+			defer cancel()
+		}
+	}
+	return r.update(ctx, []string{set})
 }
 
 // Close stops the updates. The last version stays available.

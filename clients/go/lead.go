@@ -21,7 +21,8 @@ type leaderFunc = func(context.Context, *Leadership) error
 // If work resigns, or returns for another reason, Lead gives the leadership up and returns the result of work. Lead also returns when
 // ctx ends, and after errors that retries cannot fix.
 //
-// [Client.Close] ends the context of work too, and keeps the leadership while it waits for work to return. Lead then returns [ErrClosed].
+// [Client.Close] ends the contexts of work and of its leadership, and [Lock.Err] reports that. But no other candidate leads while Close
+// waits for work to return, and [Lock.Txn] still works with [context.WithoutCancel]. Lead then returns [ErrClosed].
 func (c *Client) Lead(
 	ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options ...SessionOption,
 ) error {
@@ -99,8 +100,11 @@ func (c *Client) runWork(ctx context.Context, leadership *Leadership, work leade
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	leadership.endTerm = stop
-	defer context.AfterFunc(leadership.ctx, func() { stop(context.Cause(leadership.ctx)) })()
-	defer context.AfterFunc(c.terms.ctx, func() { stop(&LostError{Lease: session.id, Loss: Released, Detail: ErrClosed}) })()
+	// The work may watch its leadership instead of its own context, so Close must end both.
+	holderCtx, stopHolder := context.WithCancelCause(leadership.ctx)
+	leadership.holderCtx = holderCtx
+	defer context.AfterFunc(c.terms.ctx, func() { stopHolder(&LostError{Lease: session.id, Loss: Released, Detail: ErrClosed}) })()
+	defer context.AfterFunc(holderCtx, func() { stop(context.Cause(holderCtx)) })()
 	defer session.OnRisk(func() { stop(ErrAtRisk) })()
 	c.log.Info("leading", "election", name)
 	result := work(termContext{ctx, leadership.Lock, stop}, leadership)

@@ -30,6 +30,8 @@ type acquisition struct {
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	guard      *time.Timer
+	// holderCtx is what the holder sees. It is ctx, except in [Client.Lead], where it also ends when the client begins to close.
+	holderCtx context.Context
 	// endTerm is set by [Client.Lead]. It ends the context of the work, which is not derived from ctx.
 	endTerm context.CancelCauseFunc
 
@@ -40,6 +42,7 @@ type acquisition struct {
 func newLock(s *Session, localQueue *localQueue, c *claim, revision int64) *Lock {
 	h := &acquisition{session: s, localQueue: localQueue, claim: c, entries: 1}
 	h.ctx, h.cancel = context.WithCancelCause(s.ctx)
+	h.holderCtx = h.ctx
 	h.guard = time.AfterFunc(guardDelay, func() { c.guard(h.ctx, revision, h.lose) })
 	return &Lock{acquisition: h}
 }
@@ -59,10 +62,16 @@ func (l *Lock) Token() int64 { return l.claim.token }
 
 // Context ends when the lock is lost or released, and its [context.Cause] is a [LostError]. If renewals fail, it ends before another
 // holder can start. If someone revokes the session or breaks the lock, it ends when the news arrives: only the token protects data then.
-func (l *Lock) Context() context.Context { return heldContext{l.ctx, l.claim.lease} }
+func (l *Lock) Context() context.Context { return heldContext{l.holderCtx, l.claim.lease} }
 
 // Err returns nil while the lock is held, and then a [LostError]. It reads the clock, and does not ask the cluster.
 func (l *Lock) Err() error {
+	lost := l.loss()
+	return cmp.Or(context.Cause(l.holderCtx), lost)
+}
+
+// loss is like Err, but stays nil while a closing client keeps the lock for the work of a leader.
+func (l *Lock) loss() error {
 	lost := l.session.Err()
 	return cmp.Or(context.Cause(l.ctx), lost)
 }
@@ -128,7 +137,7 @@ func (l *Lock) checkHandle() error {
 	if l.isUnlocked {
 		return l.claim.lost(Released)
 	}
-	return l.Err()
+	return l.loss()
 }
 
 // Unlock ends the context of the lock, and then releases it. If the cluster does not answer, the release continues in the background.
@@ -142,7 +151,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	}
 	l.isUnlocked = true
 	l.entries--
-	isLast, lost := l.entries == 0, l.Err()
+	isLast, lost := l.entries == 0, l.loss()
 	l.mu.Unlock()
 	if !isLast {
 		return lost
@@ -150,12 +159,11 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 	s, c := l.session, l.claim
 	l.guard.Stop()
-	released := c.lost(Released)
-	if l.cancel(released); l.endTerm != nil {
-		l.endTerm(context.Cause(l.ctx))
+	if l.cancel(c.lost(Released)); l.endTerm != nil {
+		l.endTerm(context.Cause(l.holderCtx))
 	}
 	// The caller may pass the context of the lock, or one derived from it.
-	if context.Cause(ctx) == released {
+	if context.Cause(ctx) == context.Cause(l.holderCtx) {
 		ctx = context.WithoutCancel(ctx)
 	}
 	s.stopContending(l.localQueue)
@@ -179,7 +187,7 @@ func (l *Lock) Guard() clientv3.Cmp { return l.claim.comparison() }
 // Txn starts a transaction that has an effect only while the lock is held. Otherwise, Commit returns a [LostError]. Succeeded in the
 // response is about the caller's own comparisons. The transaction is sent once: without an answer, the error is [ErrUnknownOutcome].
 func (l *Lock) Txn(ctx context.Context) clientv3.Txn {
-	return guarded(ctx, l.claim, l.Err, l.lose)
+	return guarded(ctx, l.claim, l.loss, l.lose)
 }
 
 func (c *claim) comparison() clientv3.Cmp {

@@ -108,9 +108,10 @@ func TestAProgramWithAPasswordStartsFromItsSavedConfiguration(t *testing.T) {
 		file := t.TempDir() + "/shop.json"
 		ok(t, os.WriteFile(file, []byte(`{"workers": "saved"}`), 0o600))
 		client := must(connect(endpoint, "secret", brief))(t)
-		limited, cancel := context.WithTimeout(ctx, brief)
-		defer cancel()
-		reader = must(client.FollowConfig(limited, "shop", file))(t)
+		// The request timeout is longer than the rest of the test.
+		reader = must(client.FollowConfig(ctx, "shop", file))(t)
+		ok(t, ctx.Err())
+		fails(t, reader.Err(), tenure.ErrUnavailable)
 		equal[any](t, reader.Latest().Items()["workers"], "saved")
 	}
 	unused, wrong := must(connect(c.endpoints[0], "secret", brief))(t), must(connect(c.endpoints[0], "wrong", brief))(t)

@@ -2,9 +2,7 @@
 //
 // It runs the program that TENURE_BIN names, or else "tenure" from the PATH. It needs a Unix shell.
 //
-// It keeps tests away from a real cluster. If TENURE_ENDPOINTS or ETCDCTL_ENDPOINTS is set, it names the test server until the test ends,
-// also for child processes. With several servers, it names the oldest one. Clients that have read TENURE_ENDPOINTS earlier refuse their
-// calls during that time.
+// If the tested code takes its endpoints from the environment, call [Server.Setenv] to keep it away from a real cluster.
 package tenuretest
 
 import (
@@ -38,8 +36,8 @@ type Server struct {
 	// Endpoint is the URL for clients.
 	Endpoint string
 
-	program       string
-	kill, restore func()
+	program          string
+	kill, unregister func()
 }
 
 // Start starts a server that stops at the end of the test. The flags go to "tenure serve".
@@ -49,14 +47,11 @@ func Start(t testing.TB, flags ...string) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.restore)
 	t.Cleanup(s.Stop)
-	// The test may stop the server to cause an outage. The real cluster must stay hidden then.
-	s.restore = func() {}
 	return s
 }
 
-// Launch is like [Start], for TestMain and examples. It returns when the server is ready. [Server.Stop] restores the environment.
+// Launch is like [Start], for TestMain and examples. It returns when the server is ready.
 func Launch(flags ...string) (*Server, error) {
 	program, err := exec.LookPath(cmp.Or(os.Getenv("TENURE_BIN"), "tenure"))
 	if err != nil {
@@ -90,7 +85,7 @@ func Launch(flags ...string) (*Server, error) {
 	}
 	// A full pipe would block the server.
 	go io.Copy(io.Discard, log)
-	return &Server{Endpoint: endpoint, program: program, kill: kill, restore: environment.Redirect(endpoint)}, nil
+	return &Server{Endpoint: endpoint, program: program, kill: kill, unregister: environment.TestServers.Add(endpoint)}, nil
 }
 
 func awaitEndpoint(log io.Reader) (string, error) {
@@ -110,6 +105,23 @@ func cleanEnvironment() []string {
 	return slices.DeleteFunc(os.Environ(), func(variable string) bool {
 		return strings.HasPrefix(variable, "TENURE_") || strings.HasPrefix(variable, "ETCD_") || strings.HasPrefix(variable, "ETCDCTL_")
 	})
+}
+
+// Setenv points TENURE_ENDPOINTS to this server until the test ends, also for child processes. Clients that have read the previous value
+// refuse their calls during that time, unless it names a test server. ETCDCTL_ENDPOINTS is replaced too if it is set.
+//
+// Like [testing.T.Setenv], it affects the whole process, so it panics in parallel tests.
+func (s *Server) Setenv(t testing.TB) {
+	t.Helper()
+	previous := os.Getenv(environment.Variable)
+	t.Setenv(environment.Variable, s.Endpoint)
+	if previous != s.Endpoint {
+		t.Cleanup(environment.Replaced.Add(previous))
+	}
+	// etcdctl refuses --endpoints if this variable is set.
+	if os.Getenv("ETCDCTL_ENDPOINTS") != "" {
+		t.Setenv("ETCDCTL_ENDPOINTS", s.Endpoint)
+	}
 }
 
 // Client returns a new client, which is closed at the end of the test.
@@ -139,5 +151,5 @@ func (s *Server) Run(t testing.TB, args ...string) string {
 // Stop kills the server, and deletes its data. A test can call it to cause an outage. Further calls do nothing.
 func (s *Server) Stop() {
 	s.kill()
-	s.restore()
+	s.unregister()
 }

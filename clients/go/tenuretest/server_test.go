@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -105,8 +106,8 @@ func TestClientsFromTheEnvironmentDoNotReachTheRealCluster(t *testing.T) {
 	go cluster.Serve(listener)
 	defer cluster.Stop()
 	t.Setenv("TENURE_ENDPOINTS", listener.Addr().String())
-	connect := func(t *testing.T) *tenure.Client {
-		client, err := tenure.Connect(clientv3.Config{Context: t.Context()}, tenure.WithRequestTimeout(time.Minute))
+	connect := func(t *testing.T, options ...tenure.Option) *tenure.Client {
+		client, err := tenure.Connect(clientv3.Config{Context: t.Context()}, append(options, tenure.WithRequestTimeout(time.Minute))...)
 		is(t, err, nil)
 		return client
 	}
@@ -114,7 +115,7 @@ func TestClientsFromTheEnvironmentDoNotReachTheRealCluster(t *testing.T) {
 
 	t.Run("with a server", func(t *testing.T) {
 		server, ctx := tenuretest.Start(t), t.Context()
-		tenuretest.Start(t)
+		server.Setenv(t)
 		_, err := early.PutWithTTL(ctx, "k", "", time.Minute)
 		is(t, err, tenure.ErrInvalid)
 		for _, err := range early.WatchLeases(ctx, nil) {
@@ -136,6 +137,21 @@ func TestClientsFromTheEnvironmentDoNotReachTheRealCluster(t *testing.T) {
 	}
 	_, err = early.Get(t.Context(), "k")
 	is(t, err, nil)
+
+	t.Run("without Setenv, they only warn", func(t *testing.T) {
+		var log strings.Builder
+		tenuretest.Start(t)
+		late := connect(t, tenure.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		for _, client := range []*tenure.Client{early, late, late} {
+			before := callCount.Load()
+			if _, err := client.Etcd().Get(t.Context(), "k"); err != nil || callCount.Load() == before {
+				t.Fatalf("the call has not reached the cluster: %v", err)
+			}
+		}
+		if strings.Count(log.String(), "call Server.Setenv") != 1 {
+			t.Fatalf("want one warning, got: %s", &log)
+		}
+	})
 }
 
 func is(t *testing.T, err, want error) {

@@ -1,5 +1,5 @@
-// Package environment reads the endpoints for tenure.Connect from the environment. It lets tenuretest replace them during a test, so that
-// the test cannot reach a real cluster.
+// Package environment reads the endpoints for tenure.Connect from the environment. These may lead to a real cluster, so tenuretest uses
+// this package to warn about their use during a test, or to prevent it.
 package environment
 
 import (
@@ -14,74 +14,74 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-const endpointsVariable = "TENURE_ENDPOINTS"
+// Variable has the endpoints, separated by commas.
+const Variable = "TENURE_ENDPOINTS"
 
-var errRedirected = status.Error(codes.InvalidArgument, "this client has read "+endpointsVariable+
-	" before tenuretest started a server, so it may lead to a real cluster; connect after the start, or use Server.Client")
+var errReplaced = status.Error(codes.InvalidArgument, "this client has read "+Variable+
+	" before the test called Server.Setenv, so it may lead to a real cluster; connect after that call, or use Server.Client")
 
 var (
-	mu sync.RWMutex
-	// testServers has the endpoints of the running tests. The variables name the first one.
-	testServers []string
-	// replaced has the original values of the variables.
-	replaced = map[string]string{}
+	// TestServers has the endpoints of the running test servers.
+	TestServers List
+	// Replaced has the values of the variable that running tests have replaced.
+	Replaced List
 )
 
-// Endpoints returns the endpoints in TENURE_ENDPOINTS. The options refuse calls and new streams while [Redirect] replaces these endpoints.
-func Endpoints() ([]string, []grpc.DialOption) {
-	value := os.Getenv(endpointsVariable)
-	options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(guard(value).call), grpc.WithChainStreamInterceptor(guard(value).stream)}
-	return strings.Fields(strings.ReplaceAll(value, ",", " ")), options
+// Endpoints returns the endpoints in the variable. The options check each call and each new stream.
+func Endpoints(warn func(message string)) ([]string, []grpc.DialOption) {
+	g := guard{value: os.Getenv(Variable), warn: warn}
+	options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(g.call), grpc.WithChainStreamInterceptor(g.stream)}
+	return strings.Fields(strings.ReplaceAll(g.value, ",", " ")), options
 }
 
-// Redirect points the variables for endpoints to a test server, until restore is called. It does not change variables that are empty, or
-// that the program sets later.
-func Redirect(endpoint string) (restore func()) {
-	mu.Lock()
-	defer mu.Unlock()
-	if len(testServers) == 0 {
-		for _, name := range []string{endpointsVariable, "ETCDCTL_ENDPOINTS"} {
-			if value := os.Getenv(name); value != "" {
-				replaced[name] = value
-				os.Setenv(name, endpoint)
-			}
-		}
+// List is safe for concurrent use. It can have a value several times.
+type List struct {
+	mu     sync.RWMutex
+	values []string
+}
+
+// Add adds a value until the first call of remove.
+func (l *List) Add(value string) (remove func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.values = append(l.values, value)
+	return sync.OnceFunc(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		index := slices.Index(l.values, value)
+		l.values = slices.Delete(l.values, index, index+1)
+	})
+}
+
+func (l *List) all() []string {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return slices.Clone(l.values)
+}
+
+type guard struct {
+	// value is what the client has read from the variable.
+	value string
+	warn  func(message string)
+}
+
+func (g guard) check() error {
+	switch servers := TestServers.all(); {
+	case slices.Contains(servers, g.value):
+	case slices.Contains(Replaced.all(), g.value):
+		return errReplaced
+	case len(servers) > 0:
+		// This may be intended: a parallel test can use another cluster.
+		g.warn("a test server runs, but this client uses another cluster from " + Variable + "; to prevent that, call Server.Setenv")
 	}
-	testServers = append(testServers, endpoint)
-	return sync.OnceFunc(func() { remove(endpoint) })
-}
-
-func remove(endpoint string) {
-	mu.Lock()
-	defer mu.Unlock()
-	index := slices.Index(testServers, endpoint)
-	testServers = slices.Delete(testServers, index, index+1)
-	for name, next := range replaced {
-		if len(testServers) > 0 {
-			next = testServers[0]
-		} else {
-			delete(replaced, name)
-		}
-		if os.Getenv(name) == endpoint {
-			os.Setenv(name, next)
-		}
-	}
-}
-
-// guard is the value of TENURE_ENDPOINTS that a client has read.
-type guard string
-
-func (g guard) isReplaced() bool {
-	mu.RLock()
-	defer mu.RUnlock()
-	return replaced[endpointsVariable] == string(g) && !slices.Contains(testServers, string(g))
+	return nil
 }
 
 func (g guard) call(
 	ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
-	if g.isReplaced() {
-		return errRedirected
+	if err := g.check(); err != nil {
+		return err
 	}
 	return invoke(ctx, method, request, response, conn, options...)
 }
@@ -89,8 +89,8 @@ func (g guard) call(
 func (g guard) stream(
 	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	if g.isReplaced() {
-		return nil, errRedirected
+	if err := g.check(); err != nil {
+		return nil, err
 	}
 	return open(ctx, desc, conn, method, options...)
 }
