@@ -308,6 +308,7 @@ final class Client implements Tenure, StopsWork {
 
     @Override
     public void close() {
+        loop.beginClose();
         core.work.stop(closeTimeout);
         core.cluster.close();
     }

@@ -86,7 +86,8 @@ public interface DistributedLock {
      * <p>An upgrade from shared to exclusive succeeds only if the thread is the only holder. The lock keeps its token, and stays exclusive
      * until the last unlock.
      *
-     * <p>A call for both held and new names waits for the new ones, unless someone waits for a lock of this thread. The names then have
+     * <p>A call for both held and new names waits for the new ones. It fails if it finds a cycle with another caller, or if others have
+     * waited for this thread for 30 s while its own wait has made no progress. After a success, the names have
      * {@linkplain HeldLock#token(String) different tokens}, and {@link HeldLock#token()} returns the lowest.
      */
     default ThreadLock asUpgradableLock() {

@@ -8,7 +8,7 @@ public final class Loss implements Serializable {
 
     /** The kinds of losses. Later versions may add more. */
     public enum Kind {
-        /** No renewal was answered in time, or the lifetime of the lease is over. The lease may still exist. */
+        /** No renewal was answered in time, the lifetime of the lease is over, or memory ran out. The lease may still exist. */
         DEADLINE_PASSED("it was not renewed in time"),
         /** The cluster no longer has the lease. {@link Lease#end} says why. */
         LEASE_ENDED("the lease expired or was revoked"),
@@ -21,9 +21,7 @@ public final class Loss implements Serializable {
         /** This program has closed the client. */
         CLIENT_CLOSED("the client was closed"),
         /** This program has released the lock, or revoked the lease. Callbacks do not report this. */
-        RELEASED("this program has released it"),
-        /** The client ran out of memory, and no longer renews what it held at that time. The lease exists until it expires. */
-        OUT_OF_MEMORY("the JVM ran out of memory");
+        RELEASED("this program has released it");
 
         private final String text;
 

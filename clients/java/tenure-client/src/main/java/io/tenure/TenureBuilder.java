@@ -37,7 +37,7 @@ public final class TenureBuilder {
 
     /**
      * Sets the addresses of all members, such as {@code db-1:2379} or {@code https://db-1:2379}. One text may have several, separated by
-     * commas. The default is the system property {@code tenure.endpoints}, or else the variable {@code TENURE_ENDPOINTS}.
+     * commas. The default is the variable {@code TENURE_ENDPOINTS}.
      */
     public TenureBuilder endpoints(String... endpoints) {
         return endpoints(Arrays.asList(Arguments.present("endpoints", endpoints)));
@@ -128,7 +128,7 @@ public final class TenureBuilder {
     /** Checks the settings, and starts the client. It does not wait for a connection: {@link Tenure#ping} does. */
     public Tenure build() {
         requireUnsafe();
-        String defaultEndpoints = System.getProperty(Endpoint.PROPERTY, System.getenv("TENURE_ENDPOINTS"));
+        String defaultEndpoints = Endpoint.testDefault != null ? Endpoint.testDefault : System.getenv("TENURE_ENDPOINTS");
         List<Endpoint> members = Endpoint.parseAll(endpoints.trim().isEmpty() ? defaultEndpoints : endpoints, tls);
         String name = holder == null ? Program.nameAtHost() : holder;
         Cluster cluster = new Cluster(new Loop(), members, new Login(user, password), requestTimeout);

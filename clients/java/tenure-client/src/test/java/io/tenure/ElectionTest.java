@@ -9,7 +9,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.support.Background;
-import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
@@ -118,7 +117,7 @@ class ElectionTest extends ServerFixture {
     @Test
     void theLoopReturnsIfTheClientIsClosedDuringACallOfTheWork() throws Exception {
         for (int i = 0; i < 10; i++) {
-            Tenure client = client(settings().closeTimeout(Duration.ZERO));
+            Tenure client = client(settings());
             client.election(name).lead("a", leadership -> {
                 Background.start(() -> {
                     client.close();

@@ -1,15 +1,30 @@
 package io.tenure;
 
 import static io.tenure.support.Waiting.TIMEOUT;
+import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
+import static java.time.Duration.ofMillis;
+import static java.util.Objects.requireNonNull;
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.cache.Cache;
+import io.tenure.cache.CacheOptions;
 import io.tenure.internal.runtime.Clock;
+import io.tenure.services.Check;
+import io.tenure.services.Health;
+import io.tenure.services.Instance;
+import io.tenure.services.InstanceList;
+import io.tenure.services.Service;
 import io.tenure.support.Jvm;
+import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicReference;
 import org.jspecify.annotations.Nullable;
 import org.junit.jupiter.api.Test;
 
@@ -17,7 +32,16 @@ import org.junit.jupiter.api.Test;
 class FullHeapTest extends ServerFixture {
     @Test
     void holdersAreToldAndLaterCallsWork() throws Exception {
-        ProcessBuilder command = Jvm.command(Application.class, server.endpoint());
+        runInSmallHeap(Application.class);
+    }
+
+    @Test
+    void registrationsAndFollowersContinue() throws Exception {
+        runInSmallHeap(Followers.class);
+    }
+
+    private void runInSmallHeap(Class<?> main) throws Exception {
+        ProcessBuilder command = Jvm.command(main, server.endpoint());
         command.command().add(1, "-Xmx24m");
         Jvm.run(command);
     }
@@ -31,6 +55,49 @@ class FullHeapTest extends ServerFixture {
         held.txn().put(name, "").commit();
     }
 
+    static final class Followers {
+        private static volatile int version;
+
+        private Followers() {}
+
+        public static void main(String[] arguments) throws Exception {
+            try (Tenure client = Tenure.builder().endpoints(arguments[0]).requestTimeout(TIMEOUT).build()) {
+                Check check = Check.of(() -> version % 2 == 0 ? Health.passing("") : Health.critical("")).every(ofMillis(50));
+                client.services().register(Service.of("api", "127.0.0.1").check(check));
+                AtomicReference<List<Instance>> listed = new AtomicReference<>();
+                InstanceList instances = client.services().follow("api");
+                instances.onChange(listed::set);
+                AtomicInteger configured = new AtomicInteger(-1);
+                client.config("app").put("version", -1);
+                client.config("app").follow().onChange(config -> configured.set(config.getInt("version", -1)));
+                Cache cache = client.cache("cached/", ofMillis(300));
+                client.allowCaches("strict/");
+                Cache strict = client.cache("strict/", CacheOptions.strict(SHORT).limit(10));
+
+                for (int i = 0; i < 3; i++) {
+                    version = i;
+                    client.config("app").put("version", i);
+                    long start = System.nanoTime();
+                    long revision = client.put("strict/key", "");
+                    eventually(() -> {
+                        assertThat(configured).hasValue(version);
+                        assertThat(instances.healthy()).hasSize(1 - version % 2);
+                        assertThat(listed.get()).hasSize(1).isEqualTo(instances.all());
+                        assertThat(cache.age().toNanos()).isLessThan(System.nanoTime() - start);
+                        assertThat(requireNonNull(strict.get("strict/key")).modRevision()).isEqualTo(revision);
+                        assertThat(strict.cachedCount()).isOne();
+                    });
+                    if (i < 2) {
+                        // This starts a round of the reader.
+                        client.config("app").put("version", -1);
+                        Application.fillHeap();
+                        eventually(() -> assertThatCode(client::ping).doesNotThrowAnyException());
+                    }
+                }
+            }
+        }
+    }
+
     static final class Application {
         private static volatile Object @Nullable [] ballast;
 
@@ -41,22 +108,33 @@ class FullHeapTest extends ServerFixture {
                 BlockingQueue<KeyEvent> changes = new LinkedBlockingQueue<>();
                 client.watch("key", changes::add);
                 DistributedLock lock = client.lock("lock");
-                HeldLock held = lock.acquire();
-                BlockingQueue<Loss> losses = new LinkedBlockingQueue<>();
-                held.onLost(losses::add);
-                CompletableFuture<HeldLock> waiter = lock.acquireAsync();
-                awaitRenewals(client, 2);
-                while (held.isHeld()) {
-                    fillHeap();
-                    client.pingAsync().exceptionally(error -> "").join();
+                CompletableFuture<HeldLock> waiter = loseInFullHeap(client, lock);
+                // On a busy machine, the pauses alone can end the session before an error hits the client.
+                while (resultOf(waiter.handle((next, error) -> error == null))) {
+                    waiter.join().closeAsync().exceptionally(error -> null).join();
+                    waiter = loseInFullHeap(client, lock);
                 }
-                nextOf(losses);
-                assertThatThrownBy(() -> resultOf(waiter)).hasMessageContaining("ran out of memory");
+                assertThatThrownBy(waiter::join).hasMessageContaining("ran out of memory");
                 // This also shows that the first session is no longer renewed.
                 lock.acquire().txn().put("key", "").commit();
                 nextOf(changes);
                 awaitRenewals(client, 1);
             }
+        }
+
+        /** Returns a call that was waiting for the lock. */
+        private static CompletableFuture<HeldLock> loseInFullHeap(Tenure client, DistributedLock lock) throws InterruptedException {
+            HeldLock held = lock.acquire();
+            BlockingQueue<Loss> losses = new LinkedBlockingQueue<>();
+            held.onLost(losses::add);
+            CompletableFuture<HeldLock> waiter = lock.acquireAsync();
+            awaitRenewals(client, 2);
+            while (held.isHeld()) {
+                fillHeap();
+                client.pingAsync().exceptionally(error -> "").join();
+            }
+            assertThat(nextOf(losses).kind()).isEqualTo(Loss.Kind.DEADLINE_PASSED);
+            return waiter;
         }
 
         /** Keeps the heap full for longer than the client's timers sleep. */

@@ -7,7 +7,9 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.support.Background;
+import java.util.Arrays;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 
@@ -79,6 +81,42 @@ class ReentryTest extends ServerFixture {
         assertThatThrownBy(tenure.lock(name).and(name + 2).asUpgradableLock()::lock).isInstanceOf(LockTimeoutException.class);
         one.unlock();
         resultOf(rival).close();
+    }
+
+    @Test
+    void addingANameWaitsIfThereIsNoCycle() throws Exception {
+        HeldLock busy = other.lock(name + 2).acquire();
+        tenure.lock(name).asJavaLock().lock();
+        CompletableFuture<HeldLock> waiter = other.lock(name).acquireAsync();
+        awaitClaims(2);
+        ThreadLock both = tenure.lock(name).and(name + 2).asUpgradableLock();
+        long start = System.nanoTime();
+        assertThat(both.tryLock(3, TimeUnit.SECONDS)).isFalse();
+        assertThat(System.nanoTime() - start).isGreaterThanOrEqualTo(TimeUnit.SECONDS.toNanos(3));
+        busy.close();
+        both.lock();
+        assertThat(waiter).isNotDone();
+    }
+
+    @Test
+    void twoThreadsThatAddEachOthersNamesFindTheirCycle() throws Exception {
+        CountDownLatch holding = new CountDownLatch(2);
+        long start = System.nanoTime();
+        Background<Boolean> rival = Background.start(() -> holdAndAdd(other, name + 2, name, holding));
+        assertThat(Arrays.asList(holdAndAdd(tenure, name, name + 2, holding), rival.join())).contains(false);
+        assertThat(System.nanoTime() - start).as("earlier than a stall ends").isLessThan(TimeUnit.SECONDS.toNanos(30));
+    }
+
+    private static boolean holdAndAdd(Tenure client, String held, String added, CountDownLatch holding) throws InterruptedException {
+        ThreadLock first = client.lock(held).asJavaLock();
+        first.lock();
+        try {
+            holding.countDown();
+            holding.await();
+            return client.lock(held).and(added).asUpgradableLock().tryLock(1, TimeUnit.DAYS);
+        } finally {
+            first.unlock();
+        }
     }
 
     @Test

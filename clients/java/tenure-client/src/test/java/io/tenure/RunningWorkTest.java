@@ -7,6 +7,7 @@ import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.internal.runtime.StopsWork;
 import io.tenure.support.Background;
 import io.tenure.support.Jvm;
 import java.util.concurrent.CompletableFuture;
@@ -51,6 +52,39 @@ class RunningWorkTest extends ServerFixture {
         assertThat(lossOf(covered).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
         assertThat(lossOf(byHand).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
         assertThatThrownBy(() -> resultOf(waiter)).isInstanceOf(ClosedException.class);
+    }
+
+    @Test
+    void workThatIgnoresItsInterruptIsServedAtFirstAndThenFails() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        CountDownLatch started = new CountDownLatch(1);
+        Background<?> loop = Background.start(() -> {
+            client.election(name).lead("a", leadership -> {
+                awaitInterrupt(started);
+                Thread.currentThread().interrupt();
+                leadership.txn().put(name, "saved").commit();
+                while (true) {
+                    client.get(name);
+                }
+            });
+            return true;
+        });
+        started.await();
+        client.close();
+        loop.join();
+        assertThat(other.get(name)).isNotNull();
+        assertThat(ownLeases()).isEmpty();
+    }
+
+    @Test
+    void workThatOutlastsAnEarlyStopStillGetsASecondToEnd() throws Exception {
+        Tenure client = client(settings().closeTimeout(ofMillis(50)));
+        HeldLock held = client.lock(name).acquire();
+        Background.start(() -> held.coverWork(() -> {})).join();
+        ((StopsWork) client).stopWork(thread -> false);
+        long start = System.nanoTime();
+        client.close();
+        assertThat(System.nanoTime() - start).isGreaterThanOrEqualTo(ofSeconds(1).toNanos());
     }
 
     @Test

@@ -79,12 +79,13 @@ public final class TenureServer implements AutoCloseable {
     }
 
     /**
-     * Makes this server the default of clients that this JVM builds from now on, also with Spring Boot. It sets the system property
-     * {@code tenure.endpoints}, which overrides {@code TENURE_ENDPOINTS}. The property stays after {@link #close}, so that a late client
+     * Makes this server the default of clients that this JVM builds from now on, instead of {@code TENURE_ENDPOINTS}. For Spring
+     * Boot, it also sets the system property {@code tenure.endpoints}. The default stays after {@link #close}, so that a late client
      * fails instead of reaching a real cluster. Earlier clients and child processes keep their endpoints. Returns this server.
      */
     public TenureServer useAsDefault() {
-        System.setProperty(Endpoint.PROPERTY, endpoint);
+        Endpoint.testDefault = endpoint;
+        System.setProperty("tenure.endpoints", endpoint);
         return this;
     }
 

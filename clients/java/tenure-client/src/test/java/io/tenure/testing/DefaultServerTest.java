@@ -20,6 +20,9 @@ class DefaultServerTest {
     }
 
     public static void main(String[] arguments) {
+        // Programs may use this property for their own purposes.
+        System.setProperty("tenure.endpoints", "not an endpoint");
+        Tenure.builder().build().close();
         try (TenureServer server = TenureServer.start().useAsDefault(); Tenure client = Tenure.builder().requestTimeout(TIMEOUT).build()) {
             client.put("key", "from the test");
             System.out.println(server.run("get", "key"));

@@ -42,6 +42,9 @@ final class Follower implements Watches.Listener {
     private long revision;
     private boolean isLoading;
     private int runningCheckCount;
+    private Subscription repair = () -> {};
+    /** Steps from before a repair must not continue beside the new ones. */
+    private int repairCount;
     private boolean isClosed;
 
     Follower(Core core, KeyRange keyRange, Copy copy) {
@@ -80,17 +83,35 @@ final class Follower implements Watches.Listener {
 
     /** Loads the copy, and waits for its watch. */
     CompletableFuture<Void> start(long refreshPause) {
-        return load().thenCompose(done -> {
-            keepFresh(refreshPause);
+        return load(repairCount).thenCompose(done -> {
+            if (!isClosed) {
+                repair = core.loop.onRepair(() -> restart(refreshPause));
+            }
+            keepFresh(refreshPause, repairCount);
             return core.loop.atMost(core.cluster.timeout, watching);
         });
     }
 
-    private CompletableFuture<Void> load() {
+    private void restart(long refreshPause) {
+        repairCount++;
+        isLoading = false;
+        runningCheckCount = 0;
+        reload();
+        keepFresh(refreshPause, repairCount);
+    }
+
+    private boolean isCurrent(int repairsBefore) {
+        return !isClosed && repairCount == repairsBefore;
+    }
+
+    private CompletableFuture<Void> load(int repairsBefore) {
+        if (!isCurrent(repairsBefore)) {
+            return Futures.done();
+        }
         isLoading = true;
         long sent = Clock.now();
         return copy.load().thenAccept(install -> {
-            if (!isClosed) {
+            if (isCurrent(repairsBefore)) {
                 ResponseHeader header = install.get();
                 clusterId = header.getClusterId();
                 revision = header.getRevision();
@@ -108,15 +129,16 @@ final class Follower implements Watches.Listener {
         if (!isLoading && !isClosed) {
             isLoading = true;
             watches.close();
-            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(this::load, error -> !isClosed, SECOND));
+            int repairsBefore = repairCount;
+            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(() -> load(repairsBefore), error -> true, SECOND));
         }
     }
 
     /** Refreshes the copy regularly, so that readers need not wait. */
-    private void keepFresh(long pause) {
+    private void keepFresh(long pause, int repairsBefore) {
         core.loop.after(pause, () -> {
-            if (!isClosed) {
-                Futures.always(refresh().thenRun(this::announce), () -> keepFresh(pause));
+            if (isCurrent(repairsBefore)) {
+                Futures.always(refresh().thenRun(this::announce), () -> keepFresh(pause, repairsBefore));
             }
         });
     }
@@ -186,8 +208,11 @@ final class Follower implements Watches.Listener {
     public void created() {
         heardAt = Clock.now();
         runningCheckCount++;
+        int repairsBefore = repairCount;
         copy.resume(revision).exceptionally(error -> false).thenAccept(canContinue -> {
-            runningCheckCount--;
+            if (repairCount == repairsBefore) {
+                runningCheckCount--;
+            }
             if (canContinue) {
                 watching.complete(null);
             } else {
@@ -215,6 +240,7 @@ final class Follower implements Watches.Listener {
 
     void close() {
         isClosed = true;
+        repair.close();
         watches.close();
         copy.clear();
         announce();

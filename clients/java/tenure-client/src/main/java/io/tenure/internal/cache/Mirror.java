@@ -75,28 +75,35 @@ public final class Mirror {
 
     private CompletableFuture<Void> grant() {
         return StrictLease.grant(core, follower, prefix, options.validity()).thenAccept(granted -> {
-            lease = granted;
-            granted.ended.thenRun(this::grantLater);
-            if (closed.isDone()) {
+            if (needsLease()) {
+                lease = granted;
+                granted.ended.thenRun(this::grantLater);
+            } else {
                 granted.release();
             }
         });
     }
 
-    /** An event may be half applied. A new lease counts only after the copy was loaded again. */
+    private boolean needsLease() {
+        StrictLease current = lease;
+        return options.isStrict() && !closed.isDone() && (current == null || current.ended.isDone());
+    }
+
+    /** An event may be half applied, or a grant may be lost. A new lease counts only after the copy was loaded again. */
     private void repair() {
         StrictLease current = lease;
-        if (current != null) {
+        if (needsLease()) {
+            grantLater();
+        } else if (current != null) {
             current.release();
         }
-        follower.reload();
     }
 
     private void grantLater() {
         if (!closed.isDone()) {
             core.loop.log.warn("the strict cache of " + Arguments.quote(prefix) + " has no lease, and asks the cluster until it gets one");
             Set<Class<?>> reported = new HashSet<>();
-            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(() -> closed.isDone() ? Futures.done() : grant(), error -> {
+            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(() -> needsLease() ? grant() : Futures.done(), error -> {
                 if (reported.add(error.getClass())) {
                     core.loop.log.warn("the strict cache of " + Arguments.quote(prefix) + " cannot get a lease: " + error.getMessage());
                 }

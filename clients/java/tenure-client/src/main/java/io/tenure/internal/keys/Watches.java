@@ -76,6 +76,7 @@ public final class Watches implements Subscription {
     private @Nullable ResumableStream<WatchRequest, WatchResponse> resumable;
     private @Nullable Stream<WatchRequest, WatchResponse> stream;
     private Subscription timer = () -> {};
+    private Subscription repair = () -> {};
     private CompletableFuture<Long> nextResponse = new CompletableFuture<>();
     private long openedAt;
     /** A ping is never sent together with another create request, because their refusals look the same. */
@@ -95,6 +96,7 @@ public final class Watches implements Subscription {
         unsent.add(entry);
         if (resumable == null) {
             resumable = new ResumableStream<>(cluster, WATCH, new Reader());
+            repair = cluster.loop.onRepair(this::tickLater);
             tickLater();
         }
         sendUnsent();
@@ -173,6 +175,7 @@ public final class Watches implements Subscription {
             resumable.close();
         }
         timer.close();
+        repair.close();
         resumable = null;
         stream = null;
         entries.clear();
@@ -183,6 +186,7 @@ public final class Watches implements Subscription {
 
     private void tickLater() {
         long idBefore = lastId;
+        timer.close();
         timer = cluster.loop.after(PROGRESS_INTERVAL, () -> {
             if (entries.isEmpty() && lastId == idBefore) {
                 close();

@@ -35,6 +35,7 @@ public final class Hold {
     private static final long NONE = Long.MAX_VALUE;
     /** Replaces a deadline that someone has seen pass, so that a late answer cannot move it. */
     private static final long PASSED = Long.MIN_VALUE;
+    private static final String GIVEN_UP = "the client stopped renewing it when the JVM ran out of memory";
 
     /** Completes on the loop, soon after the loss or release. Use {@link #untilEnd} for what may end earlier. */
     public final CompletableFuture<Loss> ended = new CompletableFuture<>();
@@ -159,8 +160,15 @@ public final class Hold {
 
     /** After memory ran out, the client cannot know whether the program still has this hold, or has tried to release it. */
     private void giveUp() {
-        lose(Loss.Kind.OUT_OF_MEMORY);
+        if (isHeld()) {
+            lose(Loss.Kind.DEADLINE_PASSED, GIVEN_UP);
+        }
         announce();
+    }
+
+    /** Says whether a lost hold ended before its deadline, because memory ran out. Its holder had no warning, and may still work. */
+    public boolean wasGivenUp() {
+        return loss().detail().equals(GIVEN_UP);
     }
 
     /** Runs a task on the loop at the loss or release, unless the future is complete by then. */

@@ -110,7 +110,6 @@ public final class RunningWork {
             }
             awaitEnd(() -> deadline);
             deadline = Clock.now();
-            hasTimedOut = isAnyAwaited();
             for (Entry entry : entries) {
                 entry.lock.letExpireAtClose();
                 entry.lease.hold.letExpireAtClose();
@@ -155,6 +154,9 @@ public final class RunningWork {
             } catch (InterruptedException e) {
                 wasInterrupted = true;
             }
+        }
+        if (isAnyAwaited()) {
+            hasTimedOut = true;
         }
         if (wasInterrupted) {
             Thread.currentThread().interrupt();

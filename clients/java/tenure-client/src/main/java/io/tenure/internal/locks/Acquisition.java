@@ -51,6 +51,10 @@ final class Acquisition {
         return requireNonNull(claim);
     }
 
+    boolean isQueued() {
+        return claim != null && claim.token != 0 && hold.isHeld();
+    }
+
     /** Any thread may call this. */
     void expireAt(long time) {
         expiresAt = time;

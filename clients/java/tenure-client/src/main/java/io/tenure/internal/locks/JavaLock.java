@@ -101,7 +101,8 @@ final class JavaLock implements ThreadLock {
             return completedFuture(Optional.empty());
         }
         List<Acquisition> held = owners.acquisitions();
-        return submit(cancelled -> DeadlockGuard.run(loop, new LockCall(sessions, spec.withNames(missing), timeout, cancelled), held));
+        return submit(cancelled -> DeadlockGuard.run(
+                sessions.core, new LockCall(sessions, spec.withNames(missing), timeout, cancelled), held));
     }
 
     private CompletableFuture<Optional<LockHandle>> submit(Function<CompletableFuture<Void>, CompletableFuture<Acquisition>> call) {

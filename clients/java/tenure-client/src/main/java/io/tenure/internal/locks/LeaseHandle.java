@@ -51,7 +51,7 @@ public final class LeaseHandle extends Handle implements Lease {
         recovered = hold.ended.thenCompose(loss -> {
             boolean mayExist = loss.kind() == Loss.Kind.DEADLINE_PASSED || loss.kind() == Loss.Kind.PARENT_LOST;
             boolean hasGrace = lease.grantSpec.request.getGraceMs() > 0;
-            return mayExist && hasGrace ? Recovery.run(core, lease, isWanted::get) : Futures.failed(hold.error());
+            return mayExist && hasGrace && !hold.wasGivenUp() ? Recovery.run(core, lease, isWanted::get) : Futures.failed(hold.error());
         }).thenApply(again -> new LeaseHandle(session.recoveredAs(again), isWanted));
     }
 

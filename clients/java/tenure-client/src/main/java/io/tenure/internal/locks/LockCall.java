@@ -9,6 +9,7 @@ import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import java.util.concurrent.CompletableFuture;
+import org.jspecify.annotations.Nullable;
 
 /**
  * One call that acquires a lock. It enters the queue again if the holder chooses a later waiter as its successor, or if the client's own
@@ -22,6 +23,7 @@ final class LockCall {
     private final CompletableFuture<Acquisition> result = new CompletableFuture<>();
     private final long startedAt = Clock.now();
     private CompletableFuture<Session> session = new CompletableFuture<>();
+    private @Nullable Acquisition latest;
     private boolean wasDenied;
 
     LockCall(Sessions sessions, LockSpec spec, long timeout, CompletableFuture<Void> cancelled) {
@@ -48,6 +50,11 @@ final class LockCall {
         return result;
     }
 
+    /** Returns null unless the caller is in the lock's queue in the cluster. */
+    @Nullable Claim queuedClaim() {
+        return latest != null && latest.isQueued() ? latest.claim() : null;
+    }
+
     void stopWaiting() {
         acquireTimeout.stopWaiting();
     }
@@ -56,7 +63,10 @@ final class LockCall {
         session = new CompletableFuture<>();
         Futures.forward(acquireTimeout.persist(() -> {}, sessions::current), session);
         acquireTimeout.exhausted.thenAccept(session::completeExceptionally);
-        return session.thenCompose(found -> new Acquisition(found, spec).take(acquireTimeout));
+        return session.thenCompose(found -> {
+            latest = new Acquisition(found, spec);
+            return latest.take(acquireTimeout);
+        });
     }
 
     private boolean queuesAgain(RuntimeException error) {
@@ -84,7 +94,7 @@ final class LockCall {
             if (loss.kind() != Loss.Kind.RELEASED && loss.kind() != Loss.Kind.CLIENT_CLOSED) {
                 loop.count(Metric.LOCKS_LOST, 1);
                 loop.log.warn(loss.toString());
-                if (loss.kind() == Loss.Kind.OUT_OF_MEMORY) {
+                if (acquisition.hold.wasGivenUp()) {
                     // The holder had no warning, so the claim stays until the holder closes it, or its lease expires.
                     return;
                 }

@@ -16,10 +16,10 @@ import org.jspecify.annotations.Nullable;
 
 /** The address of a member, or of a load balancer. */
 public final class Endpoint {
-    /** The system property with the default endpoints. Spring Boot reads it too. */
-    public static final String PROPERTY = "tenure.endpoints";
-
     private static final Pattern FORM = Pattern.compile("(?i)(?:(https?)://)?([\\w.-]+|\\[[0-9a-f:.]+]):([0-9]{1,5})/?");
+
+    /** The endpoint of a test server that replaces {@code TENURE_ENDPOINTS}. */
+    public static volatile @Nullable String testDefault;
 
     final String host;
     final int port;

@@ -6,15 +6,18 @@ import io.tenure.internal.runtime.Log;
 import io.tenure.internal.runtime.Loop;
 import java.util.LinkedHashSet;
 import java.util.Set;
+import java.util.concurrent.locks.ReentrantLock;
 
 /** Tells listeners of the program that something has changed. A slow listener skips changes, so there is no backlog. */
 public final class Observers {
     private final Loop loop;
     private final Set<Entry> entries = new LinkedHashSet<>();
+    private final Subscription repair;
     private volatile boolean isClosed;
 
     public Observers(Loop loop) {
         this.loop = loop;
+        repair = loop.onRepair(() -> entries.forEach(Entry::repair));
     }
 
     /** Any thread may call this. The first call of the listener needs no change. */
@@ -44,10 +47,13 @@ public final class Observers {
     /** Any thread may call this. */
     public void close() {
         isClosed = true;
+        repair.close();
     }
 
     private final class Entry {
         final Runnable listener;
+        /** After a repair, two calls can be queued. */
+        final ReentrantLock calling = new ReentrantLock();
         volatile boolean isRemoved;
         boolean isRunning;
         boolean isBehind;
@@ -60,13 +66,31 @@ public final class Observers {
             isBehind = isRunning;
             if (!isRunning) {
                 isRunning = true;
-                loop.callbacks().execute(() -> {
+                loop.callbacks().execute(this::callListener);
+            }
+        }
+
+        void callListener() {
+            try {
+                calling.lock();
+                try {
                     if (!isRemoved && !isClosed) {
                         Log.catching(listener);
                     }
-                    loop.execute(this::returned);
-                });
+                } finally {
+                    calling.unlock();
+                }
+                loop.execute(this::returned);
+            } catch (Error e) {
+                loop.noteError(e);
+                throw e;
             }
+        }
+
+        /** A call or the news of its return may have been lost. */
+        void repair() {
+            isRunning = calling.isLocked();
+            call();
         }
 
         void returned() {

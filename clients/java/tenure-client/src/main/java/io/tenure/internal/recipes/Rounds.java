@@ -24,6 +24,9 @@ public final class Rounds implements Subscription {
     private final Supplier<CompletableFuture<Void>> round;
     private final Consumer<RuntimeException> failed;
     private CompletableFuture<Void> due = new CompletableFuture<>();
+    private Subscription repair = () -> {};
+    /** Steps from before a repair must not continue beside the new ones. */
+    private int repairCount;
     private boolean isClosed;
 
     public Rounds(Core core, Supplier<CompletableFuture<Void>> round, Consumer<RuntimeException> failed) {
@@ -34,7 +37,24 @@ public final class Rounds implements Subscription {
 
     /** Call it once. */
     public void start() {
-        if (isClosed) {
+        if (!isClosed) {
+            repair = core.loop.onRepair(this::restart);
+            run(repairCount);
+        }
+    }
+
+    private void restart() {
+        repairCount++;
+        wake();
+        runAfter(ERROR_PAUSE, repairCount);
+    }
+
+    private void runAfter(long pause, int repairsBefore) {
+        core.loop.after(pause, () -> run(repairsBefore));
+    }
+
+    private void run(int repairsBefore) {
+        if (isClosed || repairCount != repairsBefore) {
             return;
         }
         long earliest = Clock.now() + SPACING;
@@ -42,11 +62,11 @@ public final class Rounds implements Subscription {
         Futures.when(Futures.start(round).thenCompose(done -> {
             core.loop.unless(due, INTERVAL, this::wake);
             return due;
-        }), woken -> core.loop.after(Math.max(earliest - Clock.now(), 0), this::start), error -> {
+        }), woken -> runAfter(Math.max(earliest - Clock.now(), 0), repairsBefore), error -> {
             wake();
             if (!isClosed) {
                 failed.accept(error);
-                core.loop.after(ERROR_PAUSE, this::start);
+                runAfter(ERROR_PAUSE, repairsBefore);
             }
         });
     }
@@ -66,6 +86,7 @@ public final class Rounds implements Subscription {
     @Override
     public void close() {
         isClosed = true;
+        repair.close();
         wake();
     }
 }

@@ -28,6 +28,8 @@ final class Checker {
     private CompletableFuture<?> returned = Futures.done();
     /** The results in a row that contradict the verdict. */
     private int againstCount;
+    /** Steps from before a repair must not continue beside the new ones. */
+    private int repairCount;
     private boolean isStopped;
 
     Checker(Loop loop, CheckSpec spec, ServiceSpec service, Runnable changed) {
@@ -42,7 +44,17 @@ final class Checker {
         run(ThreadLocalRandom.current().nextLong(spec.pause));
     }
 
+    /** Call this after memory ran out. The next run, or the end of the current one, may have been lost. */
+    void restart() {
+        repairCount++;
+        timer.close();
+        interrupter.close();
+        returned = Futures.done();
+        start();
+    }
+
     private void run(long pause) {
+        int repairsBefore = repairCount;
         CompletableFuture<Health> result = new CompletableFuture<>();
         if (returned.isDone()) {
             FutureTask<Health> task = new FutureTask<>(probe);
@@ -51,6 +63,9 @@ final class Checker {
         }
         timer = loop.after(spec.timeout, () -> result.complete(noResult()));
         Futures.always(result, () -> {
+            if (repairCount != repairsBefore) {
+                return;
+            }
             timer.close();
             interrupter.close();
             if (!isStopped) {

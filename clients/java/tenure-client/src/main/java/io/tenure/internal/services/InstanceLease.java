@@ -42,6 +42,12 @@ final class InstanceLease {
     CompletableFuture<HeldLease> ensure() {
         checkWanted();
         return current != null ? completedFuture(current) : core.grants.grant(grantSpec).thenApply(granted -> {
+            HeldLease rival = current;
+            if (rival != null) {
+                // A round from before a repair has also asked for a lease.
+                core.grants.release(granted, "");
+                return rival;
+            }
             adopt(granted);
             return granted;
         });
@@ -58,10 +64,15 @@ final class InstanceLease {
                 return Futures.done();
             }
             lost.accept(lease.hold.error());
-            boolean mayExist = loss.kind() == Loss.Kind.DEADLINE_PASSED;
+            boolean mayExist = loss.kind() == Loss.Kind.DEADLINE_PASSED && !lease.hold.wasGivenUp();
             return mayExist ? Recovery.run(core, lease, () -> !isReleased && lease.equals(current)).thenAccept(this::adopt)
                     : Futures.done();
         }), TenureException.class, error -> Futures.done());
+    }
+
+    /** Call this after memory ran out. A recovery may never end then, so the next round replaces the lease. */
+    void stopWaiting() {
+        settled.complete(null);
     }
 
     private void checkWanted() {

@@ -76,6 +76,11 @@ final class LateLeases implements ResumableStream.Listener<WatchRequest, WatchRe
         watch();
     }
 
+    void restart() {
+        close();
+        watch();
+    }
+
     private void watch() {
         source = new ResumableStream<>(core.cluster, LeaseFeed.WATCH, this);
     }

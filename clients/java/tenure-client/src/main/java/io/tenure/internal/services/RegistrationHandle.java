@@ -14,6 +14,7 @@ import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.recipes.Rounds;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.internal.runtime.Program;
@@ -48,6 +49,9 @@ final class RegistrationHandle implements Registration {
     private final AtomicReference<Optional<Health>> inbox = new AtomicReference<>(Optional.empty());
     private Subscription closer = () -> {};
     private Subscription silence = () -> {};
+    private Subscription repair = () -> {};
+    /** When the last report becomes too old. */
+    private long silentAt = Clock.FOREVER;
     private Health reported;
     /** The health of the current round, and the one that is known to be listed. */
     private @Nullable Health sent;
@@ -78,11 +82,20 @@ final class RegistrationHandle implements Registration {
             return;
         }
         closer = loop.onClose(() -> stop(Loop.closedError()));
+        repair = loop.onRepair(() -> {
+            lease.stopWaiting();
+            checkers.forEach(Checker::restart);
+        });
         checkers.forEach(Checker::start);
         rounds.start();
     }
 
     private CompletableFuture<Void> round() {
+        // The tasks for these two steps can get lost if memory runs out.
+        takeReport();
+        if (Clock.now() >= silentAt) {
+            noteSilence();
+        }
         return registrar.round(() -> {
             Health health = health();
             if (!health.equals(listed)) {
@@ -158,6 +171,7 @@ final class RegistrationHandle implements Registration {
             return stopped;
         }
         closer.close();
+        repair.close();
         silence.close();
         rounds.close();
         // The JVM may exit next, so commands get a moment to be killed.
@@ -189,11 +203,15 @@ final class RegistrationHandle implements Registration {
         healthChanged();
         if (service.reportWithin > 0) {
             silence.close();
-            silence = loop.after(service.reportWithin, () -> {
-                reported = Health.critical("no report for " + service.reportWithin / MILLISECOND + " ms");
-                healthChanged();
-            });
+            silentAt = Clock.now() + service.reportWithin;
+            silence = loop.after(service.reportWithin, this::noteSilence);
         }
+    }
+
+    private void noteSilence() {
+        silentAt = Clock.FOREVER;
+        reported = Health.critical("no report for " + service.reportWithin / MILLISECOND + " ms");
+        healthChanged();
     }
 
     @Override

@@ -36,6 +36,9 @@ final class ServiceFollower implements InstanceList {
     /** Is also set until the copies are loaded. */
     private boolean isBuilding = true;
     private boolean isOutdated;
+    private Subscription repair = () -> {};
+    /** Steps from before a repair must not continue beside the new ones. */
+    private int repairCount;
 
     ServiceFollower(Core core, Scope scope) {
         this.core = core;
@@ -55,7 +58,17 @@ final class ServiceFollower implements InstanceList {
                 .thenCompose(ids -> CompletableFuture.allOf(keys.start(), maintenance.start()).thenRun(() -> late.start(ids)))
                 .thenCompose(done -> build());
         Futures.onFailure(started, error -> close());
-        return started.thenApply(done -> this);
+        return started.thenApply(done -> {
+            repair = core.loop.onRepair(this::restart);
+            return this;
+        });
+    }
+
+    private void restart() {
+        repairCount++;
+        isBuilding = false;
+        late.restart();
+        changed();
     }
 
     private void changed() {
@@ -69,20 +82,26 @@ final class ServiceFollower implements InstanceList {
         isBuilding = true;
         isOutdated = false;
         long began = Clock.now();
+        int repairsBefore = repairCount;
         List<KeyValue> instances = keys.keys();
         List<KeyValue> reasons = maintenance.keys();
         Set<Long> lateIds = late.ids();
         long confirmed = Math.min(Math.min(keys.confirmedAt(), maintenance.confirmedAt()), late.completeUntil());
         return Work.aside(core.loop, () -> listing.next(instances, reasons, lateIds)).thenAccept(next -> {
-            listing = next;
-            confirmedAt = confirmed;
-            observers.changed();
-        }).whenComplete((done, error) -> rest(Clock.now() - began));
+            if (repairCount == repairsBefore) {
+                listing = next;
+                confirmedAt = confirmed;
+                observers.changed();
+            }
+        }).whenComplete((done, error) -> rest(Clock.now() - began, repairsBefore));
     }
 
     /** A long list that changes all the time must not take a whole core. */
-    private void rest(long buildTime) {
+    private void rest(long buildTime, int repairsBefore) {
         core.loop.after(Math.min(3 * buildTime, SECOND), () -> {
+            if (repairCount != repairsBefore) {
+                return;
+            }
             isBuilding = false;
             if (isOutdated) {
                 changed();
@@ -123,6 +142,7 @@ final class ServiceFollower implements InstanceList {
         observers.close();
         core.loop.execute(() -> {
             closer.close();
+            repair.close();
             late.close();
             keys.close();
             maintenance.close();
