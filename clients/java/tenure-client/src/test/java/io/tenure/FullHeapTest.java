@@ -13,20 +13,25 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import io.tenure.cache.Cache;
 import io.tenure.cache.CacheOptions;
 import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Loop;
 import io.tenure.services.Check;
 import io.tenure.services.Health;
 import io.tenure.services.Instance;
 import io.tenure.services.InstanceList;
 import io.tenure.services.Service;
 import io.tenure.support.Jvm;
+import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import org.jspecify.annotations.Nullable;
 import org.junit.jupiter.api.Test;
+import org.junit.platform.commons.support.ReflectionSupport;
 
 /** The client works again after the heap was full. */
 class FullHeapTest extends ServerFixture {
@@ -38,6 +43,11 @@ class FullHeapTest extends ServerFixture {
     @Test
     void registrationsAndFollowersContinue() throws Exception {
         runInSmallHeap(Followers.class);
+    }
+
+    @Test
+    void aTaskThatCannotReportItsErrorFailsItsCall() throws Exception {
+        runInSmallHeap(GreedyTask.class);
     }
 
     private void runInSmallHeap(Class<?> main) throws Exception {
@@ -53,6 +63,25 @@ class FullHeapTest extends ServerFixture {
             throw new OutOfMemoryError("too large");
         }));
         held.txn().put(name, "").commit();
+    }
+
+    /** The loop has no timers, so only the thread of the task notices the full heap. */
+    static final class GreedyTask {
+        private GreedyTask() {}
+
+        public static void main(String[] arguments) throws Exception {
+            Loop loop = new Loop();
+            CompletableFuture<Object> call = loop.submit(() -> loop.offload(() -> {
+                Application.takeAllMemory();
+                return new byte[1 << 20];
+            }));
+            // Other ways to wait need memory.
+            while (!loop.isDamaged() && !call.isDone()) {
+                Thread.sleep(50);
+            }
+            Application.ballast = null;
+            assertThatThrownBy(() -> resultOf(call)).isInstanceOf(TenureException.class);
+        }
     }
 
     static final class Followers {
@@ -87,14 +116,30 @@ class FullHeapTest extends ServerFixture {
                         assertThat(requireNonNull(strict.get("strict/key")).modRevision()).isEqualTo(revision);
                         assertThat(strict.cachedCount()).isOne();
                     });
-                    if (i < 2) {
+                    if (i == 0) {
+                        loseTimers(client);
+                    } else if (i == 1) {
                         // This starts a round of the reader.
                         client.config("app").put("version", -1);
                         Application.fillHeap();
-                        eventually(() -> assertThatCode(client::ping).doesNotThrowAnyException());
                     }
+                    eventually(() -> assertThatCode(client::ping).doesNotThrowAnyException());
                 }
             }
+        }
+
+        /** A full heap aborts only the steps that happen to be due. This simulates that it aborts all. */
+        private static void loseTimers(Tenure client) throws Exception {
+            Field field = Client.class.getDeclaredField("loop");
+            field.setAccessible(true);
+            Loop loop = (Loop) field.get(client);
+            // Netty's classes have other names in the jar.
+            ExecutorService netty = (ExecutorService) Loop.class.getField("netty").get(loop);
+            Method cancel = ReflectionSupport.findMethod(netty.getClass(), "cancelScheduledTasks").get();
+            netty.submit(() -> {
+                ReflectionSupport.invokeMethod(cancel, netty);
+                loop.noteError(new OutOfMemoryError());
+            }).get();
         }
     }
 
@@ -139,6 +184,11 @@ class FullHeapTest extends ServerFixture {
 
         /** Keeps the heap full for longer than the client's timers sleep. */
         private static void fillHeap() {
+            takeAllMemory();
+            ballast = null;
+        }
+
+        private static void takeAllMemory() {
             int size = 1 << 16;
             long end = System.nanoTime() + 2 * Clock.SECOND;
             while (size > 0 || System.nanoTime() < end) {
@@ -148,7 +198,6 @@ class FullHeapTest extends ServerFixture {
                     size /= 16;
                 }
             }
-            ballast = null;
         }
     }
 }

@@ -102,7 +102,7 @@ final class CacheHandle implements Cache {
             ByteString value = ByteString.copyFrom(Arguments.present("result of the loader", loader.get()));
             Arguments.require(!value.equals(Fill.MARK), "the value \"\\0filling\" is reserved; return another one");
             return value;
-        }, executor), core.loop.callbacks()).whenCompleteAsync((value, error) -> {}, core.loop);
+        }, core.loop.guarded(executor)), core.loop.guarded(core.loop.callbacks())).whenCompleteAsync((value, error) -> {}, core.loop);
     }
 
     @Override

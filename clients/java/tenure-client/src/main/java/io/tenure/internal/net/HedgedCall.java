@@ -77,7 +77,7 @@ final class HedgedCall<T> {
                 .thenCompose(connection -> result.isDone() ? Futures.done() : login.get())
                 .thenCompose(loggedIn -> link.connect())
                 .thenCompose(connection -> result.isDone() ? result : send(member, connection));
-        answer.whenComplete((value, thrown) -> {
+        Futures.whenDone(answer, (value, thrown) -> {
             RuntimeException error = thrown == null ? null : Futures.unwrap(thrown);
             if (result.isDone()) {
                 return;

@@ -66,25 +66,20 @@ public final class Observers {
             isBehind = isRunning;
             if (!isRunning) {
                 isRunning = true;
-                loop.callbacks().execute(this::callListener);
+                loop.guarded(loop.callbacks()).execute(this::callListener);
             }
         }
 
         void callListener() {
+            calling.lock();
             try {
-                calling.lock();
-                try {
-                    if (!isRemoved && !isClosed) {
-                        Log.catching(listener);
-                    }
-                } finally {
-                    calling.unlock();
+                if (!isRemoved && !isClosed) {
+                    Log.catching(listener);
                 }
-                loop.execute(this::returned);
-            } catch (Error e) {
-                loop.noteError(e);
-                throw e;
+            } finally {
+                calling.unlock();
             }
+            loop.execute(this::returned);
         }
 
         /** A call or the news of its return may have been lost. */

@@ -13,6 +13,6 @@ public final class Work {
 
     /** The future completes on the loop. */
     public static <T> CompletableFuture<T> aside(Loop loop, Supplier<T> task) {
-        return Futures.supply(task, loop.callbacks()).whenCompleteAsync((value, error) -> {}, loop);
+        return Futures.supply(task, loop.guarded(loop.callbacks())).whenCompleteAsync((value, error) -> {}, loop);
     }
 }

@@ -9,6 +9,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executor;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
@@ -56,14 +57,21 @@ public final class Futures {
     }
 
     public static void onFailure(CompletableFuture<?> future, Consumer<RuntimeException> failure) {
-        future.whenComplete((value, error) -> {
+        whenDone(future, (value, error) -> {
             if (error != null) {
-                // Unlike Log.catching, this needs no memory for a lambda.
-                try {
-                    failure.accept(unwrap(error));
-                } catch (Throwable e) {
-                    Log.failure(e);
-                }
+                failure.accept(unwrap(error));
+            }
+        });
+    }
+
+    /** Like {@code whenComplete}, but reports what the action throws. The action gets the error with its wrapper. */
+    public static <T> void whenDone(CompletableFuture<T> future, BiConsumer<? super T, @Nullable Throwable> action) {
+        future.whenComplete((value, error) -> {
+            // Unlike Log.catching, this needs no memory for a lambda.
+            try {
+                action.accept(value, error);
+            } catch (Throwable e) {
+                Log.failure(e);
             }
         });
     }

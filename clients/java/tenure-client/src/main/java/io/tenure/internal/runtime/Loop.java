@@ -137,10 +137,22 @@ public final class Loop implements Executor {
     /** Runs blocking code of this library on another thread, and completes the future on the loop. Callers limit how many run at once. */
     public <T> CompletableFuture<T> offload(Supplier<T> task) {
         try {
-            return CompletableFuture.supplyAsync(task, helpers).whenCompleteAsync((value, error) -> {}, this);
+            return CompletableFuture.supplyAsync(task, guarded(helpers)).whenCompleteAsync((value, error) -> {}, this);
         } catch (OutOfMemoryError e) {
             return Futures.failed(new UnavailableException("cannot start a thread: " + e.getMessage()));
         }
+    }
+
+    /** Use this for tasks whose future the loop waits for. In a full heap, a task can be unable even to fail its future. */
+    public Executor guarded(Executor executor) {
+        return task -> executor.execute(() -> {
+            try {
+                task.run();
+            } catch (Error e) {
+                noteError(e);
+                throw e;
+            }
+        });
     }
 
     public Subscription after(long delay, Runnable task) {
