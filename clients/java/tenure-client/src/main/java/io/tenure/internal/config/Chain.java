@@ -53,12 +53,12 @@ final class Chain {
     private Chain(List<String> read, TxnResponse response, long readAt) {
         this.readAt = readAt;
         this.response = response;
-        List<JsonObject> layers = new ArrayList<>();
+        List<Layer> layers = new ArrayList<>();
         sets.add(read.get(0));
         for (int i = 0; i < Math.min(read.size(), sets.size()) && read.get(i).equals(sets.get(i)); i++) {
-            layers.add(parseLayer(i));
+            layers.add(new Layer(parseLayer(i), overridesPrefix(sets.get(i)), Ops.found(response, 2 * i + 1)));
         }
-        config = layers.size() == sets.size() ? combine(layers) : null;
+        config = layers.size() == sets.size() ? new ConfigView(layers, response.getHeader().getRevision()) : null;
     }
 
     static ByteString setKey(String set) {
@@ -171,14 +171,6 @@ final class Chain {
 
     static String describe(List<String> sets) {
         return sets.stream().map(Arguments::quote).collect(Collectors.joining(" extends "));
-    }
-
-    private Config combine(List<JsonObject> layers) {
-        JsonObject all = new JsonObject();
-        for (int i = layers.size() - 1; i >= 0; i--) {
-            Overrides.addLayer(all, layers.get(i), overridesPrefix(sets.get(i)), Ops.found(response, 2 * i + 1));
-        }
-        return new ConfigView(all, response.getHeader().getRevision());
     }
 
     Config config() {

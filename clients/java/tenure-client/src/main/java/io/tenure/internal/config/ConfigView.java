@@ -4,30 +4,65 @@ import static io.tenure.internal.runtime.Arguments.quote;
 
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
+import com.google.protobuf.ByteString;
 import io.tenure.InvalidArgumentException;
 import io.tenure.config.Config;
 import io.tenure.config.InvalidConfigException;
+import io.tenure.etcd.KeyValue;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.runtime.Arguments;
 import java.math.BigDecimal;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.function.Function;
+import java.util.function.Predicate;
+import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
 /** Implements the public {@link Config}: one immutable version of a configuration set. */
-final class ConfigView implements Config {
+public final class ConfigView implements Config {
     /** Parsing a number takes quadratic time. */
     private static final int NUMBER_CHARS_MAX = 400;
 
     private final JsonObject items;
     private final String json;
     private final long revision;
+    /** Empty if the origin of the items is unknown, as in a saved file. */
+    private final List<Layer> layers;
 
     /** The items must not change later. */
     ConfigView(JsonObject items, long revision) {
+        this(items, revision, Collections.emptyList());
+    }
+
+    ConfigView(List<Layer> layers, long revision) {
+        this(Layer.combine(layers), revision, layers);
+    }
+
+    private ConfigView(JsonObject items, long revision, List<Layer> layers) {
         this.items = items;
         this.revision = revision;
+        this.layers = layers;
         json = Json.encode(items);
+    }
+
+    /** Returns this version as it will be after all its overrides have ended. */
+    public ConfigView withoutOverrides() {
+        return keepOverrides(override -> false);
+    }
+
+    /** Returns this version without the overrides that a later one no longer has. The starter uses it if it refuses the later one. */
+    public ConfigView withoutOverridesEndedIn(ConfigView later) {
+        Map<ByteString, ByteString> live = new HashMap<>();
+        later.layers.forEach(layer -> layer.overrides.forEach(override -> live.put(override.getKey(), override.getValue())));
+        return keepOverrides(override -> override.getValue().equals(live.get(override.getKey())));
+    }
+
+    private ConfigView keepOverrides(Predicate<KeyValue> isKept) {
+        List<Layer> kept = layers.stream().map(layer -> layer.keepOverrides(isKept)).collect(Collectors.toList());
+        return kept.isEmpty() ? this : new ConfigView(kept, revision);
     }
 
     @Override

@@ -49,6 +49,11 @@ final class Namespace {
         return ByteString.copyFromUtf8(root + "/sessions-by-alias/" + alias + "/");
     }
 
+    /** Returns the key which says that a program has claimed the cleanup after an ended session. */
+    ByteString cleanupKey(WebSessionId id) {
+        return ByteString.copyFromUtf8(root + "/cleanups/" + id);
+    }
+
     boolean isSameAs(Namespace other) {
         return root.equals(other.root);
     }

@@ -20,6 +20,7 @@ import io.tenure.web.WebSessions;
 import io.tenure.web.WebToken;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -33,6 +34,8 @@ import org.jspecify.annotations.Nullable;
 public final class WebStore implements WebSessions {
     /** The loop parses so many sessions of the largest size in a few milliseconds. */
     private static final int READS_PER_TXN = 16;
+    /** A program that learns of a session's end later than this repeats the cleanup. */
+    private static final Duration CLEANUP_CLAIM_TTL = Duration.ofHours(1);
 
     private final Core core;
     private final SessionLeases leases;
@@ -189,6 +192,22 @@ public final class WebStore implements WebSessions {
     public CompletableFuture<Integer> endByAliasAsync(String alias) {
         Arguments.require(namespace.hasAliases(), "cannot find the sessions to end; set tenure.web-sessions.namespace");
         return core.loop.submit(new Ending(core, namespace, KeyRange.prefix(namespace.aliasIndex(alias)))::run);
+    }
+
+    /** Returns true to only one of the programs that want to clean up after an ended session. */
+    public CompletableFuture<Boolean> claimCleanupAsync(WebSessionId id) {
+        return core.loop.submit(() -> leases.grant(CLEANUP_CLAIM_TTL.toMillis(), 0, Collections.emptyMap())
+                .thenCompose(lease -> claim(namespace.cleanupKey(id), lease.getId())));
+    }
+
+    private CompletableFuture<Boolean> claim(ByteString key, long lease) {
+        TxnRequest.Builder txn = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(key, 0));
+        return core.store.write(txn.addSuccess(Ops.put(key, ByteString.EMPTY, lease)).build()).thenApply(response -> {
+            if (!response.getSucceeded()) {
+                core.revoker.release(lease, "", "");
+            }
+            return response.getSucceeded();
+        });
     }
 
     /** Reports what happens to the sessions of the namespace from now on, whichever program causes it. */

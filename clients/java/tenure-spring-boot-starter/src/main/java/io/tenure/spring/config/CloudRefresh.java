@@ -1,15 +1,12 @@
 package io.tenure.spring.config;
 
-import java.beans.PropertyDescriptor;
-import java.util.Collection;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.stream.Stream;
 import org.apache.commons.logging.LogFactory;
-import org.jspecify.annotations.Nullable;
-import org.springframework.beans.BeanWrapper;
-import org.springframework.beans.BeanWrapperImpl;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.boot.context.properties.ConfigurationPropertiesBean;
 import org.springframework.boot.context.properties.bind.BindMethod;
@@ -22,11 +19,17 @@ import org.springframework.context.ConfigurableApplicationContext;
 
 /** Makes Spring Cloud rebind {@code @ConfigurationProperties} beans, and recreate those with {@code @RefreshScope}. */
 final class CloudRefresh {
-    private CloudRefresh() {}
+    private final ConfigurableApplicationContext context;
+    /** For beans with unknown defaults: the values that their properties had before the first change. */
+    private final Map<String, BeanValues> initialValues = new HashMap<>();
+
+    CloudRefresh(ConfigurableApplicationContext context) {
+        this.context = context;
+    }
 
     /** Fails if a bean does not accept the values in the environment. */
-    static void run(ConfigurableApplicationContext context, Set<String> keys) {
-        context.getBeanProvider(ConfigurationPropertiesRebinder.class).ifUnique(rebinder -> resetRemoved(context, rebinder, keys));
+    void run(Set<String> keys) {
+        context.getBeanProvider(ConfigurationPropertiesRebinder.class).ifUnique(rebinder -> resetRemoved(rebinder, keys));
         context.publishEvent(new EnvironmentChangeEvent(context, keys));
         context.getBeanProvider(RefreshScope.class).ifUnique(RefreshScope::refreshAll);
         // Otherwise, only the next request would find out that a bean cannot be created.
@@ -39,20 +42,35 @@ final class CloudRefresh {
     }
 
     /** Some versions of Spring Cloud leave the value of a removed property in the bean. An override would then never expire. */
-    private static void resetRemoved(ConfigurableApplicationContext context, ConfigurationPropertiesRebinder rebinder, Set<String> keys) {
-        List<ConfigurationPropertyName> removed = keys.stream().filter(key -> !context.getEnvironment().containsProperty(key))
-                .map(key -> ConfigurationPropertyName.adapt(key, '.')).toList();
+    private void resetRemoved(ConfigurationPropertiesRebinder rebinder, Set<String> keys) {
         for (ConfigurationPropertiesBean bean : ConfigurationPropertiesBean.getAll(context).values()) {
-            ConfigurationPropertyName prefix = TrialBinder.prefixOf(bean);
-            List<ConfigurationPropertyName> own = removed.stream().filter(prefix::isAncestorOf).toList();
-            if (!own.isEmpty() && isRebound(rebinder, bean) && hasKnownDefaults(context, bean)) {
-                try {
-                    Object fresh = new TrialBinder(context).bind(bean, context.getEnvironment());
-                    own.forEach(name -> copy(fresh, bean.getInstance(), name, prefix.getNumberOfElements()));
-                } catch (RuntimeException e) {
-                    LogFactory.getLog(CloudRefresh.class).warn("cannot reset " + own + "; add @RefreshScope to " + bean.getName());
-                }
+            List<ConfigurationPropertyName> changed = pathsIn(bean, keys.stream());
+            if (!changed.isEmpty() && isRebound(rebinder, bean)) {
+                reset(bean, changed, pathsIn(bean, keys.stream().filter(key -> !context.getEnvironment().containsProperty(key))));
             }
+        }
+    }
+
+    /** Returns the keys that belong to a bean, without its prefix. */
+    private static List<ConfigurationPropertyName> pathsIn(ConfigurationPropertiesBean bean, Stream<String> keys) {
+        ConfigurationPropertyName prefix = TrialBinder.prefixOf(bean);
+        return keys.map(key -> ConfigurationPropertyName.adapt(key, '.')).filter(prefix::isAncestorOf)
+                .map(name -> name.subName(prefix.getNumberOfElements())).toList();
+    }
+
+    private void reset(ConfigurationPropertiesBean bean, List<ConfigurationPropertyName> changed, List<ConfigurationPropertyName> removed) {
+        try {
+            if (!hasKnownDefaults(bean)) {
+                BeanValues initial = initialValues.computeIfAbsent(bean.getName(), name -> new BeanValues());
+                initial.read(bean.getInstance(), changed);
+                initial.write(bean.getInstance(), removed);
+            } else if (!removed.isEmpty()) {
+                BeanValues fresh = new BeanValues();
+                fresh.read(new TrialBinder(context).bind(bean, context.getEnvironment()), removed);
+                fresh.write(bean.getInstance(), removed);
+            }
+        } catch (RuntimeException e) {
+            LogFactory.getLog(CloudRefresh.class).warn("cannot reset removed items; add @RefreshScope to " + bean.getName());
         }
     }
 
@@ -62,33 +80,7 @@ final class CloudRefresh {
     }
 
     /** A factory method can set other defaults than the constructor. */
-    private static boolean hasKnownDefaults(ConfigurableApplicationContext context, ConfigurationPropertiesBean bean) {
+    private boolean hasKnownDefaults(ConfigurationPropertiesBean bean) {
         return context.getBeanFactory().getBeanDefinition(bean.getName()).getFactoryMethodName() == null;
-    }
-
-    /** Copies the value to which the elements of the name lead, starting at this index. */
-    @SuppressWarnings("unchecked") // Both objects come from the same property of the same class.
-    private static void copy(@Nullable Object fresh, @Nullable Object live, ConfigurationPropertyName name, int index) {
-        if (live instanceof Map<?, ?> entries && fresh instanceof Map<?, ?> wanted) {
-            entries.keySet().retainAll(wanted.keySet());
-            ((Map<Object, Object>) entries).putAll(wanted);
-        } else if (live instanceof Collection<?> elements && fresh instanceof Collection<?> wanted) {
-            elements.clear();
-            ((Collection<Object>) elements).addAll(wanted);
-        } else if (live != null && fresh != null && index < name.getNumberOfElements()) {
-            BeanWrapper source = new BeanWrapperImpl(fresh);
-            BeanWrapper target = new BeanWrapperImpl(live);
-            for (PropertyDescriptor descriptor : source.getPropertyDescriptors()) {
-                String property = descriptor.getName();
-                if (!property.equalsIgnoreCase(name.getElement(index, ConfigurationPropertyName.Form.UNIFORM))) {
-                    continue;
-                }
-                if (target.isWritableProperty(property)) {
-                    target.setPropertyValue(property, source.getPropertyValue(property));
-                } else {
-                    copy(source.getPropertyValue(property), target.getPropertyValue(property), name, index + 1);
-                }
-            }
-        }
     }
 }

@@ -7,6 +7,7 @@ import io.tenure.spring.internal.BackgroundTask;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.event.ContextClosedEvent;
@@ -41,9 +42,11 @@ final class Follower implements ApplicationListener<ContextClosedEvent>, Ordered
             Semaphore changes = new Semaphore(0);
             reader.onChange(config -> changes.release());
             while (!isClosed) {
-                changes.acquire();
-                changes.drainPermits();
                 updater.offer(set, reader.latest());
+                // The reader does not report versions with the same values, but their overrides can differ.
+                if (changes.tryAcquire(1, TimeUnit.SECONDS)) {
+                    changes.drainPermits();
+                }
             }
         }
     }

@@ -8,6 +8,7 @@ import io.tenure.TenureException;
 import io.tenure.UnavailableException;
 import io.tenure.config.Config;
 import io.tenure.internal.config.ConfigFile;
+import io.tenure.internal.config.ConfigView;
 import io.tenure.internal.runtime.Blocking;
 import java.io.IOException;
 import java.net.URLEncoder;
@@ -69,6 +70,15 @@ final class ImportedSet {
 
     Set<String> pendingChanges() {
         return latest.differenceTo(applied);
+    }
+
+    Version latestWithoutOverrides() {
+        return latest.config() instanceof ConfigView config ? Version.of(location, config.withoutOverrides()) : latest;
+    }
+
+    Version appliedWithoutEndedOverrides() {
+        return applied.config() instanceof ConfigView config && latest.config() instanceof ConfigView later
+                ? Version.of(location, config.withoutOverridesEndedIn(later)) : applied;
     }
 
     /** Saves only the applied version, because the application might not start with one that it has refused. */

@@ -19,24 +19,27 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.session.events.SessionCreatedEvent;
 import org.springframework.session.events.SessionDeletedEvent;
+import org.springframework.session.events.SessionDestroyedEvent;
 import org.springframework.session.events.SessionExpiredEvent;
 import org.springframework.session.web.http.SessionEventHttpSessionListenerAdapter;
 
 /** Publishes Spring Session's events for all sessions of the namespace, while the application runs. */
 final class SessionEvents implements SmartLifecycle, SessionListener {
-    /** The start waits for the watch, so that the first sessions have events. During an outage, it continues after this time. */
+    /** For this long after the start, requests wait for the watch, so that the first sessions have events. */
     private static final long START_TIMEOUT_SECONDS = 10;
 
     private final TenureSessionRepository repository;
     /** If it is null, the listeners of the application decide. */
     private final @Nullable Boolean isEnabled;
     private final ConfigurableApplicationContext context;
+    private final ScopedBeans scopedBeans;
     private volatile @Nullable BackgroundTask task;
 
-    SessionEvents(TenureSessionRepository repository, @Nullable Boolean isEnabled, ConfigurableApplicationContext context) {
+    SessionEvents(TenureSessionRepository repository, NamespaceProperties properties, ConfigurableApplicationContext context) {
         this.repository = repository;
-        this.isEnabled = isEnabled;
         this.context = context;
+        isEnabled = properties.events();
+        scopedBeans = new ScopedBeans(repository, context.getBeanFactory(), properties.namespace() != null);
     }
 
     /** Starts before the web server, and stops after it. */
@@ -47,10 +50,10 @@ final class SessionEvents implements SmartLifecycle, SessionListener {
 
     @Override
     public void start() {
-        if (isEnabled == null ? ListenerSearch.findsAny(context) : isEnabled) {
+        if (isEnabled == null ? scopedBeans.needEvents() || ListenerSearch.findsAny(context) : isEnabled) {
             CompletableFuture<Boolean> attempted = new CompletableFuture<>();
             task = new BackgroundTask("tenure-session-events", "publish the events of web sessions", () -> watch(attempted));
-            attempted.completeOnTimeout(false, START_TIMEOUT_SECONDS, TimeUnit.SECONDS).join();
+            repository.delayUntil(attempted.completeOnTimeout(false, START_TIMEOUT_SECONDS, TimeUnit.SECONDS));
         }
     }
 
@@ -98,12 +101,20 @@ final class SessionEvents implements SmartLifecycle, SessionListener {
 
     @Override
     public void deleted(WebSession session) {
-        context.publishEvent(new SessionDeletedEvent(repository, ended(session)));
+        publishEnd(new SessionDeletedEvent(repository, ended(session)));
     }
 
     @Override
     public void expired(WebSession session) {
-        context.publishEvent(new SessionExpiredEvent(repository, ended(session)));
+        publishEnd(new SessionExpiredEvent(repository, ended(session)));
+    }
+
+    private void publishEnd(SessionDestroyedEvent event) {
+        try {
+            context.publishEvent(event);
+        } finally {
+            scopedBeans.destroy(event.getSession());
+        }
     }
 
     private TenureSession ended(WebSession last) {

@@ -73,7 +73,9 @@ public final class TenureSession implements Session {
     TenureSession(WebSessions store, @Nullable String namespace, AttributeCodec codec, WebSession stored) {
         Map<String, @Nullable Object> data = new HashMap<>(stored.content().data());
         Object times = data.remove(TIMES);
-        data.remove(Aliases.ENTRY);
+        if (namespace != null) {
+            data.remove(Aliases.ENTRY);
+        }
         this.store = store;
         this.namespace = namespace;
         this.stored = stored;
@@ -128,7 +130,7 @@ public final class TenureSession implements Session {
 
     @Override
     public void setAttribute(String name, @Nullable Object value) {
-        if (TIMES.equals(name) || Aliases.ENTRY.equals(name) || NEW_TOKEN.equals(name)) {
+        if (TIMES.equals(name) || (namespace != null && Aliases.ENTRY.equals(name)) || NEW_TOKEN.equals(name)) {
             throw new InvalidArgumentException("the attribute " + name + " is reserved; choose another name");
         }
         if (!Arguments.present("name of the attribute", name).startsWith(DESTRUCTION_CALLBACKS)) {

@@ -44,9 +44,9 @@ import org.springframework.session.web.http.SessionRepositoryFilter;
 @ConditionalOnProperty(name = "tenure.web-sessions.enabled", matchIfMissing = true)
 @ConditionalOnBean(Tenure.class)
 @ConditionalOnMissingBean(SessionRepository.class)
-@EnableConfigurationProperties(TenureSessionProperties.class)
+@EnableConfigurationProperties({TenureSessionProperties.class, NamespaceProperties.class})
 @EnableSpringHttpSession
-@Import(OidcConfiguration.class)
+@Import({OidcConfiguration.class, RegistryConfiguration.class})
 public final class TenureSessionAutoConfiguration {
     static final String BOOT_3 = "org.springframework.boot.autoconfigure.session.SessionAutoConfiguration";
     static final String BOOT_4 = "org.springframework.boot.session.autoconfigure.SessionAutoConfiguration";
@@ -54,10 +54,11 @@ public final class TenureSessionAutoConfiguration {
     TenureSessionAutoConfiguration() {}
 
     @Bean
-    TenureSessionRepository sessionRepository(Tenure tenure, TenureSessionProperties properties, ApplicationContext context) {
-        WebSessions store = openStore(tenure, properties.namespace(), properties.lifetime());
+    TenureSessionRepository sessionRepository(
+            Tenure tenure, TenureSessionProperties properties, NamespaceProperties naming, ApplicationContext context) {
+        WebSessions store = openStore(tenure, naming.namespace(), properties.lifetime());
         AttributeCodec codec = new AttributeCodec(new AllowedClasses(properties.allowedClasses()), context.getClassLoader());
-        return new TenureSessionRepository(tenure, store, properties.namespace(), codec, new BootSettings(context).idle());
+        return new TenureSessionRepository(tenure, store, naming.namespace(), codec, new BootSettings(context).idle());
     }
 
     private static WebSessions openStore(Tenure tenure, @Nullable String namespace, @Nullable Duration lifetime) {
@@ -69,8 +70,8 @@ public final class TenureSessionAutoConfiguration {
 
     @Bean
     SessionEvents tenureSessionEvents(
-            TenureSessionRepository repository, TenureSessionProperties properties, ConfigurableApplicationContext context) {
-        return new SessionEvents(repository, properties.events(), context);
+            TenureSessionRepository repository, NamespaceProperties properties, ConfigurableApplicationContext context) {
+        return new SessionEvents(repository, properties, context);
     }
 
     @Bean

@@ -5,7 +5,6 @@ import java.time.temporal.ChronoUnit;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.boot.convert.DurationUnit;
 
@@ -16,24 +15,9 @@ import org.springframework.boot.convert.DurationUnit;
  * @param lifetime Time after its creation or login at which a session ends, even if it is in use. By default, there is no limit.
  * @param allowedClasses Further classes that attributes may contain: com.shop.Cart, com.shop.* for a package, or com.shop.** to include
  *     the packages below it.
- * @param namespace Name that separates the sessions of this application from those of others, such as shop. All applications without a
- *     namespace share their logins.
- * @param events Whether to publish events when sessions start and end. By default, they are published if the application listens to them.
  */
 @ConfigurationProperties("tenure.web-sessions")
 public record TenureSessionProperties(
         @DefaultValue("true") boolean enabled,
         @DurationUnit(ChronoUnit.SECONDS) @Nullable Duration lifetime,
-        @DefaultValue List<String> allowedClasses,
-        @Nullable String namespace,
-        @Nullable Boolean events) {
-
-    /** Takes all settings. */
-    @ConstructorBinding
-    public TenureSessionProperties {}
-
-    /** Sets no namespace, and uses the default for events. */
-    public TenureSessionProperties(boolean enabled, @Nullable Duration lifetime, List<String> allowedClasses) {
-        this(enabled, lifetime, allowedClasses, null, null);
-    }
-}
+        @DefaultValue List<String> allowedClasses) {}

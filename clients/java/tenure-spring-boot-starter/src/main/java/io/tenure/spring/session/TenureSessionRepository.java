@@ -16,6 +16,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 import org.springframework.session.FindByIndexNameSessionRepository;
 
@@ -33,6 +34,7 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
     private final @Nullable String namespace;
     private final AttributeCodec codec;
     private final Duration idle;
+    private volatile CompletableFuture<?> ready = CompletableFuture.completedFuture(true);
 
     TenureSessionRepository(Tenure tenure, WebSessions store, @Nullable String namespace, AttributeCodec codec, Duration idle) {
         this.tenure = tenure;
@@ -44,6 +46,7 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
 
     @Override
     public TenureSession createSession() {
+        ready.join();
         return new TenureSession(store, namespace, codec, idle);
     }
 
@@ -57,6 +60,7 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
 
     @Override
     public @Nullable TenureSession findById(String id) {
+        ready.join();
         WebSessionId parsed = WebSessionId.tryParse(id);
         WebSession found = parsed == null ? null : store.get(parsed);
         return found == null ? null : adapt(found);
@@ -64,6 +68,7 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
 
     @Override
     public void deleteById(String id) {
+        ready.join();
         WebSessionId parsed = WebSessionId.tryParse(id);
         if (parsed != null) {
             store.end(parsed);
@@ -84,6 +89,11 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
             }
         }
         return sessions;
+    }
+
+    /** Makes requests wait for a future, which must succeed within a limited time. */
+    void delayUntil(CompletableFuture<?> condition) {
+        ready = condition;
     }
 
     TenureSession adapt(WebSession stored) {

@@ -15,6 +15,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
@@ -23,6 +24,7 @@ import org.springframework.cloud.autoconfigure.RefreshAutoConfiguration;
 import org.springframework.cloud.context.config.annotation.RefreshScope;
 import org.springframework.cloud.context.refresh.ContextRefresher;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.event.GenericApplicationListener;
 import org.springframework.util.Assert;
@@ -54,6 +56,14 @@ class RefreshTest extends ImportFixture {
         }
     }
 
+    public static class Mail {
+        private final Settings sender = new Settings();
+
+        public Settings getSender() {
+            return sender;
+        }
+    }
+
     @RefreshScope
     static class Pool {
         private final int size;
@@ -71,7 +81,16 @@ class RefreshTest extends ImportFixture {
     @EnableConfigurationProperties(Settings.class)
     @Import({Pool.class, LocalValidatorFactoryBean.class})
     @ImportAutoConfiguration({RefreshAutoConfiguration.class, ConfigurationPropertiesRebinderAutoConfiguration.class})
-    static class Shop {}
+    static class Shop {
+        @Bean
+        @ConfigurationProperties("mail")
+        Mail mail() {
+            Mail mail = new Mail();
+            mail.getSender().setWorkers(7);
+            mail.getSender().getPrices().put("letter", 1);
+            return mail;
+        }
+    }
 
     @BeforeEach
     void startShop() throws IOException {
@@ -143,5 +162,49 @@ class RefreshTest extends ImportFixture {
         tenure.config("common").put("usual", 7);
         nextEvent();
         assertThat(context.getBean(Pool.class).size()).isEqualTo(7);
+    }
+
+    private void override(String item, String value, String time) {
+        server.run("config", "set", "shop", item, value, "--for", time);
+    }
+
+    @Test
+    void overridesEndWhileAVersionIsRefused() throws InterruptedException {
+        override("pool.size", "9", "1h");
+        nextEvent();
+        override("banner", "sale", "1h");
+        nextEvent();
+        tenure.config("shop").patch(Map.of("pool.size", 2, "shop.workers", "many"));
+        override("pool.size", "9", "1s");
+        assertThat(nextEvent().getKeys()).containsExactly("pool.size");
+        assertThat(context.getBean(Pool.class).size()).isEqualTo(1);
+        server.run("config", "rm", "shop", "banner", "--override");
+        assertThat(nextEvent().getKeys()).containsExactly("banner");
+        assertThat(folder.resolve("copies/shop.json")).hasContent("{\"pool.size\":1}");
+        tenure.config("shop").put("shop.workers", 8);
+        assertThat(nextEvent().getKeys()).containsExactly("pool.size", "shop.workers");
+    }
+
+    @Test
+    void anOverrideThatHidesAnInvalidItemEnds() throws InterruptedException {
+        override("pool.size", "9", "1h");
+        nextEvent();
+        tenure.config("shop").put("pool.size", "nine");
+        eventually(() -> assertThat(output()).contains("will be invalid when its overrides end"));
+        server.run("config", "rm", "shop", "pool.size", "--override");
+        nextEvent();
+        assertThat(context.getBean(Pool.class).size()).isEqualTo(1);
+    }
+
+    @Test
+    void aBeanOfAFactoryMethodLosesRemovedItems() throws InterruptedException {
+        tenure.config("common").patch(Map.of("mail.sender.workers", 9, "mail.sender.prices.parcel", 5));
+        nextEvent();
+        assertThat(context.getBean(Mail.class).getSender().getWorkers()).isEqualTo(9);
+        tenure.config("common").publish(Map.of("a", 1));
+        nextEvent();
+        // Spring Cloud 5 resets each bean to the defaults of its constructor.
+        Settings expected = SpringBootVersion.getVersion().startsWith("3.") ? new Shop().mail().getSender() : new Settings();
+        assertThat(context.getBean(Mail.class).getSender()).usingRecursiveComparison().isEqualTo(expected);
     }
 }

@@ -10,29 +10,39 @@ import io.tenure.web.WebContent;
 import io.tenure.web.WebSessionId;
 import io.tenure.web.WebSessions;
 import io.tenure.web.WebToken;
+import jakarta.annotation.PreDestroy;
+import java.io.Serializable;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
+import org.springframework.context.ApplicationContext;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
 import org.springframework.context.event.EventListener;
 import org.springframework.security.authentication.UsernamePasswordAuthenticationToken;
 import org.springframework.security.core.context.SecurityContextImpl;
 import org.springframework.security.core.session.SessionDestroyedEvent;
 import org.springframework.security.core.session.SessionIdChangedEvent;
+import org.springframework.security.core.session.SessionRegistry;
+import org.springframework.security.core.session.SessionRegistryImpl;
 import org.springframework.security.web.session.HttpSessionEventPublisher;
 import org.springframework.session.events.AbstractSessionEvent;
 import org.springframework.session.events.SessionCreatedEvent;
 import org.springframework.session.events.SessionDeletedEvent;
 import org.springframework.session.events.SessionExpiredEvent;
 import org.springframework.web.context.WebApplicationContext;
+import org.springframework.web.context.annotation.SessionScope;
 
 /** Spring's events for sessions, and namespaces, with a user who may use only the namespace. */
 class SessionEventsTest {
@@ -70,6 +80,20 @@ class SessionEventsTest {
         }
     }
 
+    @SessionScope
+    static class Cart implements Serializable {
+        private static final long serialVersionUID = 1;
+        private static final AtomicInteger RELEASED = new AtomicInteger();
+
+        @PreDestroy
+        void release() {
+            RELEASED.incrementAndGet();
+        }
+    }
+
+    @Import(Cart.class)
+    static class Carts {}
+
     @BeforeAll
     static void start() {
         server = TenureServer.start();
@@ -88,10 +112,15 @@ class SessionEventsTest {
                 .withPropertyValues("tenure.web-sessions.namespace=shop").withPropertyValues(properties);
     }
 
+    private static void awaitWatch(ApplicationContext context) {
+        context.getBean(TenureSessionRepository.class).createSession();
+    }
+
     @Test
     void eventsHaveTheContentAndANewIdOrLeaseIsNoEnd() {
         application().withBean(SessionRecorder.class).run(context -> {
             Recorder recorder = context.getBean(Recorder.class);
+            awaitWatch(context);
             WebSessions store = tenure.webSessions("shop");
             WebSessionId first = store.create(WebToken.random(), WebContent.of("alice").with("cart", "tea")).id();
             WebSessionId second = store.rotate(first, WebToken.random()).id();
@@ -112,6 +141,7 @@ class SessionEventsTest {
     void anEndWithoutAKnownCauseCountsAsADeletion() {
         WebSessionId id = tenure.webSessions("shop").create(WebToken.random(), WebContent.anonymous()).id();
         application().withBean(SessionRecorder.class).run(context -> {
+            awaitWatch(context);
             tenure.delete("/web-sessions/shop/sessions/" + id);
             assertThat(context.getBean(Recorder.class).next(SessionDeletedEvent.class).getSessionId()).isEqualTo(id.toString());
         });
@@ -138,6 +168,7 @@ class SessionEventsTest {
     @Test
     void onlyApplicationsThatListenHaveAWatch() {
         assertWatches(application(), false);
+        assertWatches(application().withUserConfiguration(Carts.class), true);
         assertWatches(application().withUserConfiguration(LambdaListener.class), true);
         assertWatches(application("tenure.web-sessions.events=true"), true);
         assertWatches(application("tenure.web-sessions.events=false").withBean(SessionRecorder.class), false);
@@ -156,5 +187,58 @@ class SessionEventsTest {
             TenureSession session = shop.getBean(TenureSessionRepository.class).createSession();
             assertThatThrownBy(() -> wiki.getBean(TenureSessionRepository.class).save(session)).hasMessageContaining("another namespace");
         }));
+    }
+
+    @Test
+    void oneInstanceDestroysTheBeansOfAnEndedSession() {
+        var shop = application("tenure.web-sessions.allowed-classes=" + Cart.class.getName())
+                .withUserConfiguration(Carts.class).withBean(SessionRecorder.class);
+        shop.run(first -> shop.run(second -> {
+            awaitWatch(second);
+            TenureSessionRepository repository = first.getBean(TenureSessionRepository.class);
+            TenureSession session = repository.createSession();
+            session.setAttribute("scopedTarget." + Cart.class.getName(), new Cart());
+            repository.save(session);
+            repository.deleteById(session.getId());
+            // The event of this session shows that an instance has finished with the previous one.
+            repository.save(repository.createSession());
+            for (Recorder recorder : List.of(first.getBean(Recorder.class), second.getBean(Recorder.class))) {
+                recorder.next(SessionCreatedEvent.class);
+                recorder.next(SessionDeletedEvent.class);
+                recorder.next(SessionCreatedEvent.class);
+            }
+            assertThat(Cart.RELEASED).hasValue(1);
+        }));
+    }
+
+    @Test
+    void theStartDoesNotWaitForTheClusterButTheFirstRequestWaitsForTheWatch() {
+        server.pause();
+        try {
+            application().withBean(SessionRecorder.class).run(context -> {
+                TenureSessionRepository repository = context.getBean(TenureSessionRepository.class);
+                var session = CompletableFuture.supplyAsync(repository::createSession);
+                assertThatThrownBy(() -> session.get(100, TimeUnit.MILLISECONDS)).isInstanceOf(TimeoutException.class);
+                server.resume();
+                repository.save(session.join());
+                context.getBean(Recorder.class).next(SessionCreatedEvent.class);
+            });
+        } finally {
+            server.resume();
+        }
+    }
+
+    @Test
+    void anApplicationStartsWithoutThePermissionToWatch() {
+        application("tenure.web-sessions.namespace=wiki").withBean(SessionRecorder.class).run(SessionEventsTest::awaitWatch);
+    }
+
+    @Test
+    void springSecurityCountsTheSessionsOfOtherInstances() {
+        application().run(context -> {
+            tenure.webSessions("shop").create(WebToken.random(), WebContent.of("carol"));
+            assertThat(context.getBean(SessionRegistry.class).getAllSessions("carol", false)).hasSize(1);
+        });
+        application().withBean(SessionRegistryImpl.class).run(context -> assertThat(context).hasSingleBean(SessionRegistry.class));
     }
 }

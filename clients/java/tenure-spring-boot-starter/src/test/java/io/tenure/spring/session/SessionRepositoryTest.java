@@ -318,4 +318,17 @@ class SessionRepositoryTest {
                     assertThat(context).doesNotHaveBean(TenureSessionRepository.class).doesNotHaveBean(SessionRepositoryFilter.class));
         }
     }
+
+    @Test
+    void aliasesAreAnOrdinaryAttributeWithoutANamespace() {
+        TenureSession session = repository.createSession();
+        session.setAttribute("@aliases", "al");
+        repository.save(session);
+        assertThat(repository.findById(session.getId()).<String>getAttribute("@aliases")).isEqualTo("al");
+    }
+
+    @Test
+    void recordPatternsForThePropertiesKeepCompiling() {
+        assertThat(TenureSessionProperties.class.getRecordComponents()).hasSize(3);
+    }
 }
