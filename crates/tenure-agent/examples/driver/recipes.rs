@@ -112,7 +112,8 @@ impl Recipes {
         Ok(match self.stores.entry(namespace.map(str::to_owned)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(match namespace {
-                Some(namespace) => WebSessions::with_namespace(self.client.clone(), namespace)?,
+                Some(namespace) => WebSessions::with_namespace(self.client.clone(), namespace)
+                    .map_err(|error| Failure("invalid", error.to_string()))?,
                 None => WebSessions::new(self.client.clone()),
             }),
         })
