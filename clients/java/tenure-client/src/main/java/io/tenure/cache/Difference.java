@@ -3,14 +3,18 @@ package io.tenure.cache;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
 import java.net.URL;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
+import java.util.Deque;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.Hashtable;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
@@ -23,10 +27,21 @@ import org.jspecify.annotations.Nullable;
 
 /** Compares a value with what {@link JsonCodec} has read back. It compares fields, because {@code equals} may be missing or skip some. */
 final class Difference {
+    /** Ends cycles. Elements that differ only at deeper levels are paired by a search. */
+    private static final int HASH_DEPTH = 5;
+
     private Difference() {}
 
     /** Describes the first difference, or returns null. The text has names of fields and classes, but no data. */
-    static @Nullable String between(String path, @Nullable Object put, @Nullable Object read) {
+    static @Nullable String between(Object put, Object read) {
+        try {
+            return between("value", put, read);
+        } catch (RuntimeException | StackOverflowError e) {
+            return "value cannot be compared (" + e.getClass().getName() + ")";
+        }
+    }
+
+    private static @Nullable String between(String path, @Nullable Object put, @Nullable Object read) {
         if (put == null || read == null) {
             return put == null && read == null ? null : otherClass(path, put, read);
         } else if (put instanceof Map.Entry && read instanceof Map.Entry && path.endsWith("{}")) {
@@ -41,15 +56,15 @@ final class Difference {
         } else if (put instanceof Object[]) {
             return inOrder(path + "[]", Arrays.asList((Object[]) put), Arrays.asList((Object[]) read));
         } else if (put instanceof Enum || isOfJdk(put.getClass())) {
-            return isSame(put, read) ? null : path + " comes back with another value";
+            return Objects.deepEquals(comparable(put), comparable(read)) ? null : path + " comes back with another value";
         }
         return ofFields(path, put, read);
     }
 
-    private static boolean isSame(Object put, Object read) {
+    private static Object comparable(Object value) {
         // URL.equals asks the DNS, and the others compare identities.
-        boolean lacksEquals = put instanceof URL || put instanceof Appendable || put.getClass().getName().contains(".atomic.");
-        return lacksEquals ? put.toString().equals(read.toString()) : Objects.deepEquals(put, read);
+        boolean lacksEquals = value instanceof URL || value instanceof Appendable || value.getClass().getName().contains(".atomic.");
+        return lacksEquals ? value.toString() : value;
     }
 
     private static @Nullable String ofContainers(String path, Object put, Object read) {
@@ -110,33 +125,45 @@ final class Difference {
         return left.hasNext() || right.hasNext() ? path + " comes back with another size" : null;
     }
 
-    /** Pairs the elements by their keys, or by a search if the keys lack {@code equals}. */
+    /** Pairs the elements by their content, because they may lack {@code equals}. */
     private static @Nullable String inAnyOrder(String path, Object put, Object read) {
         if (isLinked(put)) {
             return inOrder(path, elements(put), elements(read));
         }
-        Map<@Nullable Object, @Nullable Object> unpaired = new HashMap<>();
-        elements(read).forEach(element -> unpaired.put(keyOf(element), element));
+        Map<Integer, Deque<Optional<Object>>> unpaired = new HashMap<>();
+        for (Object element : elements(read)) {
+            unpaired.computeIfAbsent(hash(element, HASH_DEPTH), hash -> new ArrayDeque<>()).add(Optional.ofNullable(element));
+        }
         for (Object element : elements(put)) {
-            if (unpaired.containsKey(keyOf(element))) {
-                String change = between(path, element, unpaired.remove(keyOf(element)));
-                if (change != null) {
-                    return change;
-                }
-            } else if (!removeSame(path, element, unpaired.values().iterator())) {
-                return path + " loses an element";
+            Deque<Optional<Object>> candidates = unpaired.get(hash(element, HASH_DEPTH));
+            if (candidates == null || !removeSame(path, element, candidates.iterator())) {
+                return path + " has an element that comes back changed";
             }
         }
-        return unpaired.isEmpty() ? null : path + " gains an element";
+        return elements(put).size() == elements(read).size() ? null : path + " gains an element";
     }
 
-    private static @Nullable Object keyOf(@Nullable Object element) {
-        return element instanceof Map.Entry ? ((Map.Entry<?, ?>) element).getKey() : element;
+    /** Values without a difference have the same hash. */
+    private static int hash(@Nullable Object value, int depth) {
+        if (value == null || depth == 0) {
+            return 0;
+        } else if (value instanceof Map.Entry) {
+            return hash(((Map.Entry<?, ?>) value).getKey(), depth - 1);
+        } else if (value instanceof Optional) {
+            return hash(((Optional<?>) value).orElse(null), depth - 1);
+        } else if (value instanceof Object[]) {
+            return hash(Arrays.asList((Object[]) value), depth);
+        } else if (value instanceof Map || value instanceof Collection) {
+            return elements(value).stream().mapToInt(element -> hash(element, depth - 1)).sum();
+        } else if (value instanceof Enum || isOfJdk(value.getClass())) {
+            return Arrays.deepHashCode(new Object[] {comparable(value)});
+        }
+        return fields(value).stream().mapToInt(field -> hash(get(field, value), depth - 1)).reduce(0, (sum, next) -> 31 * sum + next);
     }
 
-    private static boolean removeSame(String path, @Nullable Object element, Iterator<?> candidates) {
+    private static boolean removeSame(String path, @Nullable Object element, Iterator<Optional<Object>> candidates) {
         while (candidates.hasNext()) {
-            if (between(path, element, candidates.next()) == null) {
+            if (between(path, element, candidates.next().orElse(null)) == null) {
                 candidates.remove();
                 return true;
             }
@@ -144,27 +171,35 @@ final class Difference {
         return false;
     }
 
+    @SuppressWarnings("ReferenceEquality")
     private static @Nullable String ofFields(String path, Object put, Object read) {
-        for (Class<?> type = put.getClass(); !isOfJdk(type); type = type.getSuperclass()) {
-            for (Field field : type.getDeclaredFields()) {
-                boolean isData = (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0;
-                String change = isData ? ofField(path + "." + field.getName(), field, put, read) : null;
-                if (change != null) {
-                    return change;
-                }
+        for (Field field : fields(put)) {
+            Object left = get(field, put);
+            Object right = get(field, read);
+            // Gson skips a field that refers to its own object, but a constructor may set it again.
+            String change = left == put && right == read ? null : between(path + "." + field.getName(), left, right);
+            if (change != null) {
+                return change;
             }
         }
         return null;
     }
 
-    @SuppressWarnings("ReferenceEquality")
-    private static @Nullable String ofField(String path, Field field, Object put, Object read) {
+    private static List<Field> fields(Object value) {
+        List<Field> fields = new ArrayList<>();
+        for (Class<?> type = value.getClass(); !isOfJdk(type); type = type.getSuperclass()) {
+            fields.addAll(Arrays.asList(type.getDeclaredFields()));
+        }
+        fields.removeIf(field -> (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) != 0);
+        return fields;
+    }
+
+    private static @Nullable Object get(Field field, Object value) {
         try {
             field.setAccessible(true);
-            // Gson skips a field that refers to its own object, but a constructor may set it again.
-            return field.get(put) == put && field.get(read) == read ? null : between(path, field.get(put), field.get(read));
-        } catch (IllegalAccessException | RuntimeException | StackOverflowError e) {
-            return path + " cannot be compared (" + e.getClass().getName() + ")";
+            return field.get(value);
+        } catch (IllegalAccessException e) {
+            throw new IllegalStateException(e);
         }
     }
 

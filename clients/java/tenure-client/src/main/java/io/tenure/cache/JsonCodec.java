@@ -61,7 +61,7 @@ final class JsonCodec<V> implements Codec<V> {
     @Override
     public byte[] encode(V value) {
         byte[] bytes = write(Arguments.present("value", value));
-        String change = Difference.between("value", value, readBack(bytes));
+        String change = Difference.between(value, readBack(bytes));
         if (change != null) {
             String problem = "JSON changes this " + type.getTypeName() + ": " + change + "; declare the exact types, or use Codec.of";
             if (onChange == OnChange.REFUSE) {

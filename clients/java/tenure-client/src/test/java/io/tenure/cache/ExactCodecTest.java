@@ -8,15 +8,21 @@ import io.tenure.support.Logs;
 import java.math.BigDecimal;
 import java.sql.Timestamp;
 import java.time.Instant;
+import java.util.AbstractCollection;
+import java.util.AbstractList;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.HashSet;
+import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 /** The codecs for JSON never change a value silently. */
@@ -111,5 +117,47 @@ class ExactCodecTest {
             assertThat(logs.lines()).filteredOn(line -> line.contains("Refund")).singleElement().asString()
                     .contains("WARNING", "Codec.exact").doesNotContain("secret");
         }
+    }
+
+    @Test
+    void jsonStillWritesWhatItCannotCompare() {
+        Stream<String> rows = Stream.of("a");
+        Collection<String> readableOnce = new AbstractCollection<String>() {
+            @Override
+            public Iterator<String> iterator() {
+                return rows.iterator();
+            }
+
+            @Override
+            public int size() {
+                return 1;
+            }
+        };
+        assertThat(Codec.json(Collection.class, String.class).encode(readableOnce)).asString(UTF_8).isEqualTo("[\"a\"]");
+    }
+
+    @Test
+    void aSetWithoutEqualsNeedsNoSearchForEachElement() {
+        AtomicInteger readCount = new AtomicInteger();
+        HashSet<Cart> carts = new HashSet<>();
+        for (long i = 0; i < 200; i++) {
+            Cart cart = new Cart();
+            cart.extra = i;
+            cart.payments = new AbstractList<Payment>() {
+                @Override
+                public Payment get(int index) {
+                    readCount.incrementAndGet();
+                    return new Payment();
+                }
+
+                @Override
+                public int size() {
+                    return 1;
+                }
+            };
+            carts.add(cart);
+        }
+        Codec.exact(HashSet.class, Cart.class).encode(carts);
+        assertThat(readCount).hasValueLessThan(5 * carts.size());
     }
 }
