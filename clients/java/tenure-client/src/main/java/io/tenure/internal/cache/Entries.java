@@ -89,14 +89,17 @@ final class Entries {
         return write(keyRange.key, Ops.delete(keyRange), rest);
     }
 
+    /** With this order, the response has the lease without the value. The cluster keeps it for repeats, so it should be small. */
+    static RequestOp readLease(ByteString key) {
+        return Ops.read(KeyRange.of(key).range().setKeysOnly(true).setSortTarget(RangeRequest.SortTarget.VALUE));
+    }
+
     private static TxnRequest onlyIf(Compare... conditions) {
         return TxnRequest.newBuilder().addAllCompare(Arrays.asList(conditions)).build();
     }
 
     private CompletableFuture<TxnResponse> write(ByteString key, RequestOp op, TxnRequest rest) {
-        // With this order, the response has the lease without the value. The cluster keeps it for repeats, so it should be small.
-        RequestOp readLease = Ops.read(KeyRange.of(key).range().setKeysOnly(true).setSortTarget(RangeRequest.SortTarget.VALUE));
-        TxnRequest txn = Ops.all(readLease, op).toBuilder().mergeFrom(rest).build();
+        TxnRequest txn = Ops.all(readLease(key), op).toBuilder().mergeFrom(rest).build();
         // A failed condition also invalidates the key, because the caller may have taken it from a cache.
         return core.store.write(txn).whenComplete((done, error) -> mirrors.forEach(mirror -> mirror.invalidate(key))).thenApply(done -> {
             if (done.getSucceeded() && !op.getRequestPut().getIgnoreLease()) {

@@ -55,7 +55,7 @@ public final class SharedCache {
         changes = caches.changes;
         ttlMillis = Arguments.ttlMillis(ttl);
         copy = caches.copy.addPart(range(null), limits);
-        stored = new StoredEntries(caches.entries, copy, limits);
+        stored = new StoredEntries(core.revoker, copy, limits);
         core.loop.onRepair(marking::clear);
     }
 
@@ -150,12 +150,13 @@ public final class SharedCache {
 
     private CompletableFuture<Boolean> store(String key, byte[] value, TxnRequest.Builder txn, long writer) {
         ByteString full = range(key).key;
-        txn.mergeFrom(changes.ifUnguarded(groups(key), writer));
+        txn.mergeFrom(changes.ifUnguarded(groups(key), writer)).addSuccess(Entries.readLease(full));
+        long sentAt = Clock.now();
         return caches.entries.put(Entries.of(full, ByteString.copyFrom(value)), ttlMillis, txn.build()).thenApply(done -> {
             changes.advance(done.getHeader().getRevision());
             if (done.getSucceeded()) {
                 caches.reportSuccess();
-                stored.add(full, (long) full.size() + value.length, done.getHeader().getRevision());
+                stored.add(Ops.found(done, done.getResponsesCount() - 1).get(0), (long) full.size() + value.length, sentAt);
             } else {
                 changes.removeAbandonedGuards(groups(key), done);
             }

@@ -15,6 +15,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
@@ -43,7 +44,7 @@ final class CacheTransaction {
     private record Target(SharedCache cache, @Nullable String key) {}
 
     @SuppressWarnings("ArrayRecordComponent")
-    private record Value(byte[] bytes, Version since) {}
+    private record Value(byte[] bytes, Version since, BooleanSupplier isOutdated) {}
 
     CacheTransaction(Version start, boolean canWrite, Guards guards) {
         this.start = start;
@@ -66,7 +67,10 @@ final class CacheTransaction {
         lock.lock();
         try {
             Value value = discardsValues ? null : values.get(new Target(cache, key));
-            return value != null && Blocking.join(cache.isUnchanged(key, value.since)) ? value.bytes : null;
+            if (value == null || value.isOutdated.getAsBoolean()) {
+                return null;
+            }
+            return Blocking.join(cache.isUnchanged(key, value.since)) ? value.bytes : null;
         } finally {
             lock.unlock();
         }
@@ -81,7 +85,7 @@ final class CacheTransaction {
             if (discardsValues || changed.contains(target) || changed.contains(new Target(cache, null))) {
                 return false;
             } else if ((canWrite || !changed.isEmpty()) && !ended.isDone()) {
-                return keep(target, new Value(value, since));
+                return keep(target, new Value(value, since, () -> false));
             }
             awaitQuietly(cache.fill(key, value, since));
             return false;
@@ -90,7 +94,7 @@ final class CacheTransaction {
         }
     }
 
-    void change(SharedCache cache, @Nullable String key, byte @Nullable [] value, Version since) {
+    void change(SharedCache cache, @Nullable String key, byte @Nullable [] value, Version since, BooleanSupplier isOutdated) {
         lock.lock();
         try {
             if (ended.isDone()) {
@@ -102,7 +106,7 @@ final class CacheTransaction {
             values.keySet().removeIf(other -> other.cache.equals(cache) && (key == null || key.equals(other.key)));
             Blocking.join(cache.guard(key, guards));
             if (value != null) {
-                keep(target, new Value(value, since));
+                keep(target, new Value(value, since, isOutdated));
             }
         } finally {
             lock.unlock();
@@ -152,7 +156,7 @@ final class CacheTransaction {
 
     private CompletableFuture<?> write(Target target) {
         Value value = values.get(target);
-        if (value == null) {
+        if (value == null || value.isOutdated.getAsBoolean()) {
             return target.cache.change(target.key, null, start, guards);
         }
         return changed.contains(target) ? target.cache.change(target.key, value.bytes, value.since, guards)

@@ -37,19 +37,19 @@ final class DirectCache extends CacheAdapter {
         String text = Keys.encode(key);
         Origins.Origin now = objects.origins.current();
         Version since = requireNonNullElse(misses.get().remove(text), now.since());
-        objects.change(text, objects.encode(value, null), new Origins.Origin(since, now.transaction()));
+        objects.put(text, value, null, new Origins.Origin(since, now.transaction()));
     }
 
     @Override
     public void evict(Object key) {
         String text = Keys.encode(key);
         misses.get().remove(text);
-        objects.change(text, null, objects.origins.current());
+        objects.evict(text, objects.origins.current());
     }
 
     @Override
     public void clear() {
         misses.remove();
-        objects.change(null, null, objects.origins.current());
+        objects.evict(null, objects.origins.current());
     }
 }

@@ -3,45 +3,57 @@ package io.tenure.spring.cache;
 import io.tenure.spring.cache.encoding.Keys;
 import java.lang.reflect.Method;
 import org.jspecify.annotations.Nullable;
+import org.springframework.cache.interceptor.CacheEvictOperation;
+import org.springframework.cache.interceptor.CacheOperation;
+import org.springframework.cache.interceptor.CacheableOperation;
 
 /** A cache for one annotation of one method call. So it knows whether a put is a load, and when the method began, on any thread. */
 final class InvocationCache extends CacheAdapter {
     private final boolean isLoad;
+    private final boolean evictsEarly;
     private Origins.Origin origin;
-    /** The method may change its arguments, and so the key that Spring passes to the put. */
-    private @Nullable String missedKey;
+    /** The method may change its arguments, and so the key that Spring passes after it. */
+    private @Nullable String earlierKey;
 
-    InvocationCache(ObjectCache objects, Method method, boolean isLoad) {
+    InvocationCache(ObjectCache objects, Method method, CacheOperation operation) {
         super(objects, method);
-        this.isLoad = isLoad;
+        isLoad = operation instanceof CacheableOperation;
+        evictsEarly = operation instanceof CacheEvictOperation eviction && eviction.isBeforeInvocation();
         // A hit needs no origin.
         origin = isLoad ? Origins.UNKNOWN : objects.origins.current();
+    }
+
+    boolean needsSecondEviction() {
+        return evictsEarly && origin.transaction() == null;
     }
 
     @Override
     void missed(Object key) {
         if (isLoad) {
             origin = objects.origins.current();
-            missedKey = Keys.encode(key);
+            earlierKey = Keys.encode(key);
         }
     }
 
     @Override
     public void put(Object key, @Nullable Object value) {
         if (!isLoad) {
-            objects.change(Keys.encode(key), objects.encode(value, method), origin);
-        } else if (missedKey != null) {
-            objects.fill(missedKey, objects.encode(value, method), origin);
+            objects.put(Keys.encode(key), value, method, origin);
+        } else if (earlierKey != null) {
+            objects.fill(earlierKey, objects.encode(value, method), origin);
         }
     }
 
     @Override
     public void evict(Object key) {
-        objects.change(Keys.encode(key), null, origin);
+        if (earlierKey == null) {
+            earlierKey = Keys.encode(key);
+        }
+        objects.evict(earlierKey, origin);
     }
 
     @Override
     public void clear() {
-        objects.change(null, null, origin);
+        objects.evict(null, origin);
     }
 }

@@ -11,9 +11,11 @@ import io.tenure.internal.runtime.Blocking;
 import io.tenure.spring.cache.encoding.Keys;
 import io.tenure.spring.cache.encoding.ValueCodec;
 import java.lang.reflect.Method;
+import java.util.Arrays;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BooleanSupplier;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
@@ -102,11 +104,21 @@ final class ObjectCache {
         return false;
     }
 
-    /** Without a value, it evicts. Without a key, it clears the cache. */
-    void change(@Nullable String key, byte @Nullable [] value, Origins.Origin origin) {
+    /** It evicts if the value cannot be cached, or changes before the commit. JPA sets versions and timestamps as late as that. */
+    void put(String key, @Nullable Object value, @Nullable Method method, Origins.Origin origin) {
+        byte[] bytes = encode(value, method);
+        change(key, bytes, origin, () -> !Arrays.equals(bytes, encode(value, method)));
+    }
+
+    /** Without a key, it clears the cache. */
+    void evict(@Nullable String key, Origins.Origin origin) {
+        change(key, null, origin, () -> false);
+    }
+
+    private void change(@Nullable String key, byte @Nullable [] value, Origins.Origin origin, BooleanSupplier isOutdated) {
         CacheTransaction transaction = origin.transaction();
         if (transaction != null) {
-            transaction.change(shared, key, value, origin.since());
+            transaction.change(shared, key, value, origin.since(), isOutdated);
         } else {
             Blocking.join(shared.change(key, value, origin.since(), null));
         }

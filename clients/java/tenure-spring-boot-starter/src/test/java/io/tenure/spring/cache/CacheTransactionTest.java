@@ -99,6 +99,17 @@ class CacheTransactionTest extends TwoInstances {
     }
 
     @Test
+    void aValueThatChangesBetweenItsPutAndTheCommitIsNotStored() {
+        List<String> entity = new ArrayList<>(List.of("version 1"));
+        first.transaction().executeWithoutResult(status -> {
+            first.bean().put(key, () -> entity);
+            entity.set(0, "version 2");
+            assertThat(first.get(key, "loaded")).isEqualTo("loaded");
+        });
+        assertNotCached();
+    }
+
+    @Test
     void syncDoesNotWaitForALongTransaction() {
         first.transaction().executeWithoutResult(status -> {
             first.bean().getOnce(key, () -> "uncommitted");

@@ -13,6 +13,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.cache.Cache;
+import reactor.core.publisher.Mono;
 
 /** Spring's annotations never return an old value after a change. */
 class CacheableTest extends TwoInstances {
@@ -89,6 +90,34 @@ class CacheableTest extends TwoInstances {
     @Test
     void aNestedSyncCallDoesNotWaitForItsCaller() {
         assertThat(first.bean().getOnce(key, () -> first.bean().getOnce(key, () -> 1))).isEqualTo(1);
+    }
+
+    @Test
+    void anEvictionBeforeTheMethodAlsoCoversLoadsDuringIt() {
+        Supplier<Object> load = () -> second.get(key, "old");
+        for (Runnable change : List.<Runnable>of(
+                () -> first.bean().evictBefore(key, load),
+                () -> first.bean().clearBefore(load),
+                () -> first.bean().evictBefore(key, () -> Mono.fromSupplier(load)).block(),
+                () -> first.bean().evictBefore(key, () -> CompletableFuture.supplyAsync(load, threads)).join(),
+                () -> assertThatThrownBy(() -> first.bean().evictBefore(key, () -> (Long) load.get())).hasMessageContaining("Long"))) {
+            change.run();
+            assertThat(second.cache("items").get(key)).isNull();
+        }
+    }
+
+    @Test
+    void theLeasesOfClearedEntriesCountTowardsTheLimit() {
+        try (Instance small = start(server, "tenure.cache.namespace=small", "tenure.cache.max-entries=1")) {
+            List<Long> leases = new ArrayList<>();
+            for (String item : List.of("a", "a", "b")) {
+                small.bean().clear();
+                small.get(item, 1);
+                leases.add(small.client().list("/spring-caches/small/values/").get(0).leaseId());
+            }
+            List<String> ids = leases.stream().map(Long::toHexString).toList();
+            eventually(() -> assertThat(server.run("lease", "list")).doesNotContain(ids.subList(0, 2)).contains(ids.get(2)));
+        }
     }
 
     @Test

@@ -82,6 +82,16 @@ abstract class TwoInstances {
 
         @CacheEvict(cacheNames = "items", allEntries = true)
         public void clear() {}
+
+        @CacheEvict(cacheNames = "items", key = "#p0", beforeInvocation = true)
+        public <T> T evictBefore(Object key, Supplier<T> body) {
+            return body.get();
+        }
+
+        @CacheEvict(cacheNames = "items", allEntries = true, beforeInvocation = true)
+        public void clearBefore(Supplier<?> body) {
+            get("nested", body);
+        }
     }
 
     record Instance(AnnotationConfigApplicationContext context, Bodies bean) implements AutoCloseable {

@@ -1,5 +1,6 @@
 package io.tenure.spring.cache.encoding;
 
+import java.lang.reflect.Field;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -16,12 +17,14 @@ import java.util.Map;
 import java.util.Set;
 import java.util.SortedMap;
 import java.util.SortedSet;
+import java.util.Spliterator;
 import java.util.TreeMap;
 import java.util.TreeSet;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
+import org.springframework.core.ResolvableType;
 import org.springframework.util.LinkedCaseInsensitiveMap;
 import org.springframework.util.ObjectUtils;
 
@@ -53,12 +56,31 @@ enum Container {
             return (isKnown || type == TreeMap.class) && map.comparator() == null ? SORTED_MAP : null;
         } else if (!isKnown) {
             return value instanceof EnumSet ? ENUM_SET : null;
+        } else if (hasOwnRulesForText(value instanceof Map<?, ?> map ? map.keySet() : (Collection<?>) value)) {
+            return null;
         } else if (value instanceof Map) {
             return isUnmodifiable ? UNMODIFIABLE_MAP : MAP;
         } else if (value instanceof Set) {
             return isUnmodifiable ? UNMODIFIABLE_SET : SET;
         }
         return isUnmodifiable ? UNMODIFIABLE_LIST : LIST;
+    }
+
+    /** A wrapper can hide a comparator that ignores case, for example. A copy would find fewer keys. */
+    private static boolean hasOwnRulesForText(Collection<?> keys) {
+        Spliterator<?> order = keys.spliterator();
+        return order.hasCharacteristics(Spliterator.SORTED) && order.getComparator() != null
+                && keys.stream().anyMatch(String.class::isInstance);
+    }
+
+    /** An empty set or map of enums has no element to take the class from, so it takes that from its field. */
+    @SuppressWarnings({"unchecked", "rawtypes"})
+    static @Nullable Object forField(Field field, @Nullable Object value) {
+        if (value == null || (field.getType() != EnumSet.class && field.getType() != EnumMap.class) || !ObjectUtils.isEmpty(value)) {
+            return value;
+        }
+        Class element = ResolvableType.forField(field).getGeneric(0).toClass();
+        return value instanceof Map ? new EnumMap(element) : EnumSet.noneOf(element);
     }
 
     /** For a map, keys and values alternate. */

@@ -72,6 +72,8 @@ public final class Keys {
             return (type.getPackageName().equals("java.lang") ? type.getSimpleName() : type.getName()) + quote(Scalars.print(key));
         } else if (key instanceof Class<?> || key instanceof Method) {
             return quote(key.toString());
+        } else if (key instanceof byte[] bytes) {
+            return "byte[]'" + HexFormat.of().formatHex(bytes) + "'";
         } else if (key instanceof SimpleKey) {
             return join("", printAll(requireNonNull(ReflectionUtils.getField(PARAMETERS, key)), depth));
         } else if (key instanceof Optional<?> optional) {

@@ -3,9 +3,12 @@ package io.tenure.spring.cache.encoding;
 import static java.util.Objects.requireNonNull;
 
 import io.tenure.cache.CodecException;
+import java.io.File;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.net.URI;
+import java.nio.charset.Charset;
+import java.nio.file.Path;
 import java.sql.Time;
 import java.sql.Timestamp;
 import java.time.Duration;
@@ -57,6 +60,9 @@ final class Scalars {
         add(BigDecimal.class, BigDecimal::new);
         add(UUID.class, UUID::fromString);
         add(URI.class, URI::create);
+        add(File.class, File::new);
+        add(Path.class, Path::of);
+        add(Charset.class, Charset::forName);
         add(Currency.class, Currency::getInstance);
         add(Locale.class, Locale::toLanguageTag, Locale::forLanguageTag);
         add(Instant.class, Instant::parse);
@@ -100,6 +106,10 @@ final class Scalars {
     static Class<?> typeOf(Object value) {
         if (value instanceof Enum<?> constant) {
             return constant.getDeclaringClass();
+        } else if (value instanceof Path) {
+            return Path.class;
+        } else if (value instanceof Charset) {
+            return Charset.class;
         }
         return value instanceof ZoneId ? ZoneId.class : value.getClass();
     }

@@ -101,7 +101,7 @@ final class ValueReader {
         objects.add(object);
         for (Field field : shape.fields()) {
             isMutable |= !Modifier.isFinal(field.getModifiers());
-            field.set(object, node(depth + 1));
+            field.set(object, Container.forField(field, node(depth + 1)));
         }
         return LazyAssociations.resolve(object);
     }
@@ -109,7 +109,7 @@ final class ValueReader {
     private Object newRecord(Class<?> type, List<Field> fields, int depth) throws IOException, ReflectiveOperationException {
         @Nullable Object[] parts = new Object[fields.size()];
         for (int i = 0; i < parts.length; i++) {
-            parts[i] = node(depth + 1);
+            parts[i] = Container.forField(fields.get(i), node(depth + 1));
         }
         Class<?>[] parameters = fields.stream().map(Field::getType).toArray(Class<?>[]::new);
         Object value = ReflectionUtils.accessibleConstructor(type, parameters).newInstance(parts);

@@ -10,13 +10,17 @@ import jakarta.persistence.FetchType;
 import jakarta.persistence.Id;
 import jakarta.persistence.ManyToOne;
 import jakarta.persistence.OneToMany;
+import java.io.File;
 import java.lang.reflect.Method;
 import java.math.BigDecimal;
+import java.nio.file.Path;
 import java.sql.Timestamp;
 import java.time.Instant;
 import java.time.ZoneId;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collections;
+import java.util.EnumMap;
 import java.util.EnumSet;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
@@ -45,6 +49,8 @@ class EncodingTest {
     record Letter(String country) implements Delivery {}
 
     record Box<T>(T content) {}
+
+    record Units(EnumSet<TimeUnit> allowed, EnumMap<TimeUnit, Long> limits) {}
 
     interface Methods {
         Box<Delivery> delivery();
@@ -99,6 +105,7 @@ class EncodingTest {
         List.of(1, 1L, -0.0, Float.NaN, 'c', "\ud800中".repeat(40_000), new BigDecimal("1.10"), ZoneId.of("Asia/Tokyo"), TimeUnit.DAYS,
                 Timestamp.from(Instant.ofEpochSecond(1, 1)), new int[][] {{1}}, new byte[] {1}, Optional.empty(), EnumSet.of(TimeUnit.DAYS),
                 new Box<>(List.of(new Parcel("a"), new Letter(null))), new TreeMap<>(Map.of(1, Set.of(2))),
+                new Units(EnumSet.noneOf(TimeUnit.class), new EnumMap<>(TimeUnit.class)), Path.of("a"), new File("a"), ISO_8859_1,
                 new PageImpl<>(List.of(1), PageRequest.of(0, 1, Sort.by("name")), 9))
                 .forEach(value -> assertThat(copy(value)).isEqualTo(value).hasSameClassAs(value));
     }
@@ -107,7 +114,10 @@ class EncodingTest {
     void otherValuesAreRefused() {
         List<Object> cycle = new ArrayList<>();
         cycle.add(cycle);
-        List.of(cycle, Stream.empty(), (Runnable) () -> {}, new byte[2 << 20], new TreeSet<>(String.CASE_INSENSITIVE_ORDER))
+        Map<String, Long> anyCase = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
+        anyCase.put("a", 1L);
+        List.of(cycle, Stream.empty(), (Runnable) () -> {}, new byte[2 << 20], new TreeSet<>(String.CASE_INSENSITIVE_ORDER),
+                Collections.unmodifiableMap(anyCase))
                 .forEach(value -> assertThatThrownBy(() -> codec.encode(value, null)).isInstanceOf(CodecException.class));
     }
 
@@ -161,6 +171,7 @@ class EncodingTest {
         assertThat(Stream.of(1, 1L, "1", "?", "\ud800", "%d800", SimpleKey.EMPTY, new SimpleKey("a,b", "c"), new SimpleKey("a", "b,c"),
                 new SimpleKey("a", null), new SimpleKey("a", "null"), List.of("a", "b"), List.of("a',String'b"), Set.of("a", "b"),
                 new Parcel("a"), new Letter("a"), "x".repeat(999), "x".repeat(1000), PageRequest.of(0, 1), PageRequest.of(1, 1),
+                new byte[0], new byte[] {1}, new byte[] {0, 1}, "01",
                 Category.of(1, "a", null), Category.of(2, "a", null)).map(Keys::encode)).doesNotHaveDuplicates();
         assertThatThrownBy(() -> Keys.encode(Thread.currentThread())).hasMessageContaining("Choose a key");
     }
