@@ -49,6 +49,11 @@
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-starter</artifactId>
     </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-tx</artifactId>
+      <optional>true</optional>
+    </dependency>
     <!-- The compiler warns if it cannot read the annotations on Spring's classes. -->
     <dependency>
       <groupId>com.google.code.findbugs</groupId>

@@ -26,6 +26,8 @@ final class AnnotationInterceptor extends LockInterceptor {
     /** The innermost call of each thread. */
     private static final ThreadLocal<@Nullable Call> CALL = new ThreadLocal<>();
 
+    private final UncoveredWork uncovered = new UncoveredWork();
+
     private static final class Call {
         boolean keepsLock;
         boolean isAcquiring;
@@ -51,7 +53,14 @@ final class AnnotationInterceptor extends LockInterceptor {
         call.keepsLock = annotation != null && !annotation.autoRelease();
         CALL.set(call);
         try {
-            return super.invoke(invocation);
+            // A kept lock or an outer lock can cover what this call does not.
+            if (call.keepsLock || outer != null) {
+                return super.invoke(invocation);
+            }
+            uncovered.checkCaller(invocation.getMethod());
+            Object result = super.invoke(invocation);
+            uncovered.checkResult(invocation.getMethod(), result);
+            return result;
         } finally {
             CALL.set(outer);
             call.cover.close();

@@ -10,6 +10,7 @@ import io.tenure.Tenure;
 import io.tenure.TenureBuilder;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Program;
+import io.tenure.internal.spring.PemLocations;
 import java.io.File;
 import java.time.Duration;
 import java.util.Collections;
@@ -101,7 +102,8 @@ public final class TenureLock4jAutoConfiguration {
     }
 
     private static @Nullable File file(Binder properties, String name) {
-        return PemLocations.toFile(properties.bind(name, String.class).orElse(null));
+        String location = properties.bind(name, String.class).orElse(null);
+        return PemLocations.toFile(location, unused -> properties.bind(name, File.class).orElse(null));
     }
 
     private static String text(Binder properties, String name) {

@@ -2,7 +2,9 @@ package io.tenure.spring;
 
 import io.tenure.HeldLock;
 import io.tenure.LockLostException;
+import io.tenure.Subscription;
 import io.tenure.internal.locks.AnnotatedWork;
+import io.tenure.internal.locks.TaskLock;
 import java.util.Collections;
 import java.util.Map;
 import java.util.WeakHashMap;
@@ -89,6 +91,15 @@ final class DeferredWork {
     }
 
     <E extends Exception> @Nullable Object runTask(LockedCall.Work<E> task) throws E, InterruptedException {
+        return runLocked(() -> {
+            Subscription scope = TaskLock.enter(call.lock);
+            try (scope) {
+                return task.run();
+            }
+        });
+    }
+
+    private <E extends Exception> @Nullable Object runLocked(LockedCall.Work<E> task) throws E, InterruptedException {
         if (AnnotatedWork.holdsAnyName(call.lock)) {
             release();
             return call.acquireAndRun(task);

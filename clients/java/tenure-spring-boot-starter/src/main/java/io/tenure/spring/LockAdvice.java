@@ -4,9 +4,9 @@ import static java.util.Objects.requireNonNull;
 
 import io.tenure.Tenure;
 import io.tenure.TenureException;
-import io.tenure.ThreadLock;
 import io.tenure.internal.runtime.Arguments;
 import java.time.Duration;
+import java.util.Arrays;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
@@ -49,9 +49,8 @@ final class LockAdvice implements MethodInterceptor, SmartInitializingSingleton 
             return call.proceed();
         }
         LockedMethod method = requireNonNull(methods.find(call.getMethod(), requireNonNull(call.getThis()).getClass()));
-        ThreadLock lock = method.lock(client(), call, beans);
         Duration wait = method.waitFor(properties.obtain().lock().waitFor());
-        LockedCall locked = new LockedCall(method, lock, wait);
+        LockedCall locked = new LockedCall(method, client(), method.names(call, beans), Arrays.asList(call.getArguments()), wait);
         return locked.acquireAndRun(() -> new DeferredWork(locked).cover(call.proceed()));
     }
 

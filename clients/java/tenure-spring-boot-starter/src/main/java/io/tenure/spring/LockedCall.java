@@ -3,11 +3,13 @@ package io.tenure.spring;
 import io.tenure.HeldLock;
 import io.tenure.LockTimeoutException;
 import io.tenure.Subscription;
+import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.ThreadLock;
 import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.spring.internal.jpa.LoadedEntities;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.Nullable;
 import org.springframework.util.ClassUtils;
@@ -25,12 +27,16 @@ final class LockedCall {
 
     final LockedMethod method;
     final ThreadLock lock;
+    private final List<String> names;
+    private final List<?> arguments;
     private final Duration wait;
 
-    LockedCall(LockedMethod method, ThreadLock lock, Duration wait) {
+    LockedCall(LockedMethod method, Tenure tenure, List<String> names, List<?> arguments, Duration wait) {
         this.method = method;
-        this.lock = lock;
+        this.names = names;
+        this.arguments = arguments;
         this.wait = wait;
+        lock = method.lock(tenure, names);
     }
 
     static boolean isPresent(String className) {
@@ -73,7 +79,7 @@ final class LockedCall {
         try (release; HeldLock held = lock.held().reenter()) {
             held.coverWork();
             if (HAS_HIBERNATE && method.reloadsEntities() && lock.holdCount() == 1) {
-                LoadedEntities.reload();
+                LoadedEntities.reload(names, arguments);
             }
             return run(work, held);
         }

@@ -109,9 +109,12 @@ final class LockedMethod {
         return Flow.Publisher.class.isAssignableFrom(type) || ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
     }
 
-    ThreadLock lock(Tenure tenure, MethodInvocation call, BeanFactory beans) {
-        String[] all = names.stream().map(name -> name.evaluate(call, beans)).toArray(String[]::new);
-        DistributedLock lock = tenure.lock(all[0]).and(all);
+    List<String> names(MethodInvocation call, BeanFactory beans) {
+        return names.stream().map(name -> name.evaluate(call, beans)).toList();
+    }
+
+    ThreadLock lock(Tenure tenure, List<String> lockNames) {
+        DistributedLock lock = tenure.lock(lockNames.get(0)).and(lockNames.toArray(String[]::new));
         if (annotation.shared()) {
             lock = lock.shared();
         } else if (annotation.permits() > 0) {

@@ -4,6 +4,7 @@ import io.tenure.Tenure;
 import io.tenure.TenureBuilder;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Program;
+import io.tenure.internal.spring.PemLocations;
 import java.io.File;
 import java.time.Duration;
 import java.util.List;
@@ -13,6 +14,7 @@ import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.boot.convert.ApplicationConversionService;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.boot.ssl.SslManagerBundle;
 
@@ -31,7 +33,6 @@ import org.springframework.boot.ssl.SslManagerBundle;
  * @param lock Defaults of annotated methods.
  * @param integration Settings for Spring Integration.
  * @param shedlock Settings for ShedLock.
- * @param closeTimeout How long a shutdown waits for annotated methods and leader loops. The locks of those that continue expire.
  */
 @ConfigurationProperties("tenure")
 public record TenureProperties(
@@ -46,19 +47,7 @@ public record TenureProperties(
         @DefaultValue Ssl ssl,
         @DefaultValue Lock lock,
         @DefaultValue Integration integration,
-        @DefaultValue ShedLock shedlock,
-        @DefaultValue("10s") Duration closeTimeout) {
-
-    /** Spring binds the properties with this constructor. */
-    @ConstructorBinding
-    public TenureProperties {}
-
-    /** Uses the default close timeout. */
-    public TenureProperties(boolean enabled, List<String> endpoints, String user, String password, String holder, Duration requestTimeout,
-            Duration sessionTtl, boolean reserveSessions, Ssl ssl, Lock lock, Integration integration, ShedLock shedlock) {
-        this(enabled, endpoints, user, password, holder, requestTimeout, sessionTtl, reserveSessions, ssl, lock, integration, shedlock,
-                Duration.ofSeconds(10));
-    }
+        @DefaultValue ShedLock shedlock) {
 
     /**
      * Checks these settings, and returns a builder that has them. It needs no application context.
@@ -71,7 +60,6 @@ public record TenureProperties(
         TenureBuilder builder = Tenure.builder()
                 .endpoints(endpoints)
                 .requestTimeout(requestTimeout)
-                .closeTimeout(closeTimeout)
                 .sessionTtl(sessionTtl)
                 .reserveSessions(reserveSessions)
                 .holder(holder.isEmpty() ? Objects.requireNonNullElseGet(application, Program::name) + "@" + Program.host() : holder);
@@ -101,7 +89,11 @@ public record TenureProperties(
         /** Spring cannot convert the location of a resource in a jar to a file. */
         @ConstructorBinding
         Ssl(@DefaultValue("") String bundle, @Nullable String caFile, @Nullable String certFile, @Nullable String keyFile) {
-            this(bundle, PemLocations.toFile(caFile), PemLocations.toFile(certFile), PemLocations.toFile(keyFile));
+            this(bundle, toFile(caFile), toFile(certFile), toFile(keyFile));
+        }
+
+        private static @Nullable File toFile(@Nullable String location) {
+            return PemLocations.toFile(location, path -> ApplicationConversionService.getSharedInstance().convert(path, File.class));
         }
 
         private void configure(TenureBuilder builder, Supplier<SslBundles> bundles) {

@@ -5,10 +5,13 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.asyncDispatch;
 
+import io.tenure.DistributedLock;
+import io.tenure.HeldLock;
 import io.tenure.LockLostException;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -59,6 +62,11 @@ class DeferredWorkTest {
                 CurrentLock.get().check();
                 return self.getObject().locked(() -> CurrentLock.get().token() == token ? "kept" : "acquired again");
             };
+        }
+
+        @TenureLock("stock")
+        <T> Callable<T> later(Callable<T> task) {
+            return task;
         }
 
         @GetMapping("/task")
@@ -159,6 +167,24 @@ class DeferredWorkTest {
             SERVER.run("lock", "break", "stock");
             slow.complete("late");
             assertThatThrownBy(result::get).hasCauseInstanceOf(LockLostException.class);
+        });
+    }
+
+    @Test
+    void aTaskThatAcquiresItsOwnNameDoesNotWaitForItself() {
+        Applications.on(SERVER, Stock.class).run(context -> {
+            DistributedLock lock = context.getBean(Tenure.class).lock("stock");
+            context.getBean(Stock.class).later(() -> {
+                try (HeldLock held = lock.acquire(Duration.ZERO)) {
+                    assertThat(held.token()).isEqualTo(CurrentLock.get().token());
+                    assertThat(lock.tryAcquire()).isNull();
+                }
+                lock.and("price").tryAcquire().close();
+                assertThat(other.list("price/")).isEmpty();
+                assertThat(other.lock("stock").tryAcquire()).isNull();
+                return lock.expireAfter(Duration.ofMillis(50)).acquire(Duration.ZERO);
+            }).call();
+            eventually().until(() -> other.list("stock/").isEmpty());
         });
     }
 }

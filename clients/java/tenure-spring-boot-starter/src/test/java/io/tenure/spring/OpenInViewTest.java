@@ -43,6 +43,7 @@ import java.util.stream.Stream;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
 import org.hibernate.SessionFactory;
+import org.hibernate.annotations.BatchSize;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.AutoClose;
@@ -118,6 +119,14 @@ class OpenInViewTest {
         @ManyToOne Cart cart;
     }
 
+    @Entity(name = "Folder")
+    static class Folder {
+        @Id long id;
+        int size;
+        @ManyToOne Folder parent;
+        @OneToMany(mappedBy = "parent", fetch = FetchType.EAGER) @BatchSize(size = 500) List<Folder> children;
+    }
+
     @Entity(name = "Account")
     static class Account {
         @Id long id;
@@ -191,6 +200,9 @@ class OpenInViewTest {
         void run(Runnable work) {
             work.run();
         }
+
+        @TenureLock("lines/#{#name}")
+        void step(String name, Object argument) {}
 
         @TenureLock(value = "cart", reloadEntities = false)
         void withoutReload() {}
@@ -340,7 +352,6 @@ class OpenInViewTest {
         parcel.stamps.add(stamp);
         scan.parcel = parcel;
         commitUnderLock(() -> List.of(parcel, scan).forEach(entities::persist));
-        entities.unwrap(Session.class).setReadOnly(parcel.label, true);
         parcel.price = BigDecimal.TEN;
         sql.execute("""
                 update express set hours = 1; update label set copies = 2; update stamp set cents = 3; update scan set weight = 4;
@@ -403,5 +414,47 @@ class OpenInViewTest {
         statistics.clear();
         locks.run(() -> assertThat(cart.lines).allMatch(line -> line.amount == 1));
         assertThat(statistics.getPrepareStatementCount()).isLessThan(20);
+    }
+
+    @Test
+    void aLongLoopReloadsOnlyRelatedEntities() {
+        sql.execute("insert into folder (id, size, parent_id) select x, 0, nullif(10, x) from system_range(10, 1000)");
+        Folder root = entities.find(Folder.class, 10L);
+        root.children.stream().limit(12).forEach(child -> locks.step("any", child));
+        List<Folder> folders = Stream.of(20L, 21L, 22L).map(id -> entities.find(Folder.class, id)).toList();
+        sql.execute("update folder set size = 1; update cart set total = 5");
+        var statistics = FACTORY.unwrap(SessionFactory.class).getStatistics();
+        statistics.clear();
+        locks.step("any", folders.get(0));
+        locks.step("any", List.of(21L));
+        locks.step("folder-22", null);
+        assertThat(folders).allMatch(folder -> folder.size == 1);
+        assertThat(List.of(root.size, cart.total)).containsExactly(1, 5);
+        assertThat(statistics.getEntityLoadCount()).isLessThan(20);
+    }
+
+    @Test
+    void aLoopSurvivesChangesToItsCollection() {
+        for (var lines = cart.lines.iterator(); lines.hasNext(); ) {
+            Line line = lines.next();
+            sql.update("insert into line (id, amount, cart_id) values (?, 0, 1)", line.id + 3);
+            commitUnderLock(() -> line.amount = cart.lines.size());
+            if (line.id == 2) {
+                lines.remove();
+            }
+        }
+        for (Map.Entry<String, Integer> count : cart.counts.entrySet()) {
+            sql.update("insert into cart_counts (cart_id, counts_key, counts) values (1, ?, 0)", count.getKey() + "x");
+            commitUnderLock(() -> count.setValue(1));
+        }
+        assertThat(stored("id", "line")).containsExactly("1", "3", "4", "5", "6");
+        assertThat(stored("counts_key, counts", "cart_counts")).containsExactly("a 1", "ax 0", "b 1", "bx 0");
+    }
+
+    @Test
+    void aReadOnlyEntityKeepsItsChanges() {
+        entities.unwrap(Session.class).setReadOnly(cart, true);
+        cart.note = "mine";
+        locks.run(() -> assertThat(cart.note).isEqualTo("mine"));
     }
 }

@@ -68,7 +68,7 @@ final class JavaLock implements ThreadLock {
         }
     }
 
-    private void lockWithin(long timeout) {
+    void lockWithin(long timeout) {
         List<OwnedLock> parts = heldParts();
         enter(parts, Blocking.join(acquireRest(parts, timeout)));
     }

@@ -6,6 +6,7 @@ import com.google.protobuf.ByteString;
 import io.tenure.DistributedLock;
 import io.tenure.HeldLock;
 import io.tenure.LockTimeoutException;
+import io.tenure.TenureException;
 import io.tenure.ThreadLock;
 import io.tenure.etcd.RequestOp;
 import io.tenure.internal.keys.Ops;
@@ -67,15 +68,29 @@ public final class NamedLock implements DistributedLock {
     public CompletableFuture<HeldLock> acquireAsync(Duration timeout) {
         spec.validate();
         long nanos = Arguments.nanos("timeout", timeout);
-        return loop.submit(cancelled -> call(nanos, cancelled), LockHandle::discard);
+        CompletableFuture<HeldLock> reentry = reenterInTask(nanos);
+        return reentry != null ? reentry : loop.submit(cancelled -> call(nanos, cancelled), LockHandle::discard);
     }
 
     @Override
     public CompletableFuture<@Nullable HeldLock> tryAcquireAsync(Duration timeout) {
         spec.validate();
         long nanos = Arguments.nanos("timeout", timeout);
-        return loop.submit(cancelled -> Futures.recover(call(nanos, cancelled), LockTimeoutException.class, held -> completedFuture(null)),
-                LockHandle::discard);
+        CompletableFuture<HeldLock> reentry = reenterInTask(nanos);
+        return reentry != null ? nullIfHeld(reentry) : loop.submit(cancelled -> nullIfHeld(call(nanos, cancelled)), LockHandle::discard);
+    }
+
+    private static CompletableFuture<@Nullable HeldLock> nullIfHeld(CompletableFuture<HeldLock> call) {
+        return Futures.recover(call, LockTimeoutException.class, held -> completedFuture(null));
+    }
+
+    private @Nullable CompletableFuture<HeldLock> reenterInTask(long timeout) {
+        try {
+            HeldLock held = TaskLock.reenter(sessions, spec, timeout);
+            return held == null ? null : completedFuture(held);
+        } catch (TenureException e) {
+            return Futures.failed(e);
+        }
     }
 
     private CompletableFuture<HeldLock> call(long timeout, CompletableFuture<Void> cancelled) {
@@ -84,7 +99,7 @@ public final class NamedLock implements DistributedLock {
 
     @Override
     public ThreadLock asJavaLock() {
-        return new JavaLock(sessions, spec, false);
+        return new JavaLock(sessions, spec, TaskLock.isInTask());
     }
 
     @Override

@@ -2,7 +2,6 @@ package io.tenure.spring.internal.jpa;
 
 import static java.util.Objects.requireNonNull;
 
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashMap;
@@ -103,6 +102,7 @@ final class CollectionMerge {
         current.forEach(row -> unchanged.put(row.identity, row));
         List<Row> adopted = stored.stream()
                 .map(row -> Objects.requireNonNullElseGet(unchanged.remove(row.identity), () -> adopt(row))).toList();
+        OpenIterators.detachFrom(collection, persister, values.session());
         fill(adopted);
         markAsLoaded();
         if (isPending()) {
@@ -181,16 +181,7 @@ final class CollectionMerge {
         return first.size() != second.size() || !minus(first, second).isEmpty();
     }
 
-    /** Each of the others cancels one equal row. */
     private static List<Row> minus(List<Row> rows, List<Row> others) {
-        Map<List<?>, Integer> counts = new HashMap<>();
-        others.forEach(row -> counts.merge(row.identity, 1, Integer::sum));
-        List<Row> rest = new ArrayList<>();
-        for (Row row : rows) {
-            if (counts.merge(row.identity, -1, Integer::sum) < 0) {
-                rest.add(row);
-            }
-        }
-        return rest;
+        return Values.minus(rows, others, Row::identity);
     }
 }

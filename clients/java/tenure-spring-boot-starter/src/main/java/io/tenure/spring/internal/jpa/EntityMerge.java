@@ -24,6 +24,7 @@ import org.springframework.orm.ObjectOptimisticLockingFailureException;
 
 /** Updates one managed entity from a copy that {@link LoadedEntities} has just read. {@link FieldMerge} defines the terms. */
 final class EntityMerge {
+    private final Values values;
     private final SessionImplementor session;
     private final Object entity;
     private final EntityEntry entry;
@@ -35,8 +36,9 @@ final class EntityMerge {
     private final boolean isStale;
 
     /** Reads all that it needs from the session of the copies. The copy is null if the row was deleted. */
-    EntityMerge(SessionImplementor session, Object entity, SessionImplementor copies, @Nullable Object copy) {
-        this.session = session;
+    EntityMerge(Values values, Object entity, SessionImplementor copies, @Nullable Object copy) {
+        this.values = values;
+        session = values.session();
         this.entity = entity;
         entry = session.getPersistenceContextInternal().getEntry(entity);
         persister = entry.getPersister();
@@ -49,14 +51,16 @@ final class EntityMerge {
                 String name = persister.getPropertyNames()[i];
                 Object value = isKnown(stored[i]) ? stored[i]
                         : ((LazyPropertyInitializer) persister).initializeLazyProperty(name, copy, copies);
-                fields.put(i, new FieldMerge(new Values(session), name, persister.getPropertyTypes()[i], loaded[i], current[i], value));
+                fields.put(i, new FieldMerge(values, name, persister.getPropertyTypes()[i], loaded[i], current[i], value));
             }
         }
-        collections = leaves().flatMap(CollectionMerge::of).toList();
+        // A new version with an old collection would defeat the optimistic check.
+        boolean readsAll = !values.isPartial() || hasNewVersion();
+        collections = leaves().filter(field -> readsAll || !ReloadBudget.isLarge(field.loaded())).flatMap(CollectionMerge::of).toList();
         isStale = leaves().anyMatch(FieldMerge::isStale) || collections.stream().anyMatch(CollectionMerge::isStale);
     }
 
-    /** Hibernate keeps no loaded values for a read-only entity. */
+    /** Hibernate keeps no loaded values for an immutable entity. */
     private Object[] loadedValues(SessionImplementor owner, Object instance) {
         Object[] loaded = owner.getPersistenceContextInternal().getEntry(instance).getLoadedState();
         return loaded != null ? loaded : persister.getValues(instance);
@@ -130,7 +134,6 @@ final class EntityMerge {
         if (!isStale || isDeleted) {
             return;
         }
-        Values values = new Values(session);
         Object[] merged = persister.getValues(entity);
         Object[] loaded = loadedValues(session, entity);
         Type[] types = persister.getPropertyTypes();

@@ -4,10 +4,12 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.hibernate.CacheMode;
@@ -37,35 +39,47 @@ import org.springframework.util.ClassUtils;
  */
 public final class LoadedEntities {
     private static final Log LOG = LogFactory.getLog(LoadedEntities.class);
-    /** A loop that takes a lock for each of so many entities reads a million rows. */
-    private static final int SLOW_ENTITY_COUNT = 1000;
     private static final boolean IS_SUPPORTED = ClassUtils.hasMethod(SessionImplementor.class, "getTenantIdentifierValue");
     private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
     private LoadedEntities() {}
 
     /** Throws an {@link OptimisticLockingFailureException} if a pending change would overwrite someone else's change. */
-    public static void reload() {
+    public static void reload(List<String> lockNames, List<?> arguments) {
         for (Object resource : List.copyOf(TransactionSynchronizationManager.getResourceMap().values())) {
             if (resource instanceof EntityManagerHolder holder && holder.getEntityManager().isOpen()
                     && holder.getEntityManager().getDelegate() instanceof SessionImplementor session && canReload(session)) {
-                reload(session);
+                reload(session, lockNames, arguments);
             }
         }
     }
 
-    private static void reload(SessionImplementor session) {
-        Map<EntityPersister, List<Object>> entities = storedEntities(session.getPersistenceContextInternal());
-        if (entities.isEmpty()) {
+    private static void reload(SessionImplementor session, List<String> lockNames, List<?> arguments) {
+        PersistenceContext context = session.getPersistenceContextInternal();
+        if (context.getNumberOfManagedEntities() == 0) {
             return;
         } else if (!IS_SUPPORTED) {
             warnOnce("@TenureLock cannot reload entities from before the lock, so updates can be lost; use Hibernate 6.4 or later");
             return;
         }
-        if (session.getPersistenceContextInternal().getNumberOfManagedEntities() > SLOW_ENTITY_COUNT) {
-            warnOnce("@TenureLock reloads over " + SLOW_ENTITY_COUNT + " entities; load fewer before it, or set reloadEntities = false");
+        ReloadBudget budget = ReloadBudget.of(session);
+        boolean isPartial = !budget.trySpend(context);
+        Map<EntityPersister, List<Object>> entities;
+        if (isPartial) {
+            warnOnce("@TenureLock is called in a loop with many loaded entities, so it reloads only those related to the call, such as "
+                    + lockNames + "; pass the entities or their IDs to the method, or clear the EntityManager after each step");
+            entities = reloadable(context, RelatedEntities.find(session, lockNames, arguments, budget.sharedEntities()));
+        } else {
+            entities = reloadable(context, Stream.of(context.reentrantSafeEntityEntries()).map(Map.Entry::getKey).toList());
+            budget.findSharedEntities(entities.values());
         }
-        List<EntityMerge> merges = session.doReturningWork(connection -> compareWithDatabase(session, connection, entities));
+        if (!entities.isEmpty()) {
+            Values values = new Values(session, isPartial);
+            apply(session, session.doReturningWork(connection -> compareWithDatabase(values, connection, entities)));
+        }
+    }
+
+    private static void apply(SessionImplementor session, List<EntityMerge> merges) {
         try {
             merges.forEach(EntityMerge::check);
         } catch (OptimisticLockingFailureException e) {
@@ -95,12 +109,13 @@ public final class LoadedEntities {
 
     /** Omits entities whose insertion or deletion is pending, and those that an earlier reload did not find. */
     @SuppressWarnings("ReferenceEquality") // A new entity can have the ID of a deleted one.
-    private static Map<EntityPersister, List<Object>> storedEntities(PersistenceContext context) {
+    private static Map<EntityPersister, List<Object>> reloadable(PersistenceContext context, List<Object> managed) {
         Map<EntityPersister, List<Object>> entities = new LinkedHashMap<>();
-        for (Map.Entry<Object, EntityEntry> managed : context.reentrantSafeEntityEntries()) {
-            Object entity = managed.getKey();
-            EntityEntry entry = managed.getValue();
-            boolean isStored = entry.isExistsInDatabase() && (entry.getStatus() == Status.MANAGED || entry.getStatus() == Status.READ_ONLY);
+        for (Object entity : managed) {
+            EntityEntry entry = context.getEntry(entity);
+            // Hibernate does not track changes to a read-only entity, so a reload would undo them. Another transaction may save them.
+            Status tracked = entry.getPersister().isMutable() ? Status.MANAGED : Status.READ_ONLY;
+            boolean isStored = entry.isExistsInDatabase() && entry.getStatus() == tracked;
             if (isStored && Hibernate.isInitialized(entity) && context.getEntity(entry.getEntityKey()) == entity) {
                 entities.computeIfAbsent(entry.getPersister(), persister -> new ArrayList<>()).add(entity);
             }
@@ -110,7 +125,8 @@ public final class LoadedEntities {
 
     /** Uses the session's connection, which sees its uncommitted writes. Waiting for a second connection could exhaust the pool. */
     private static List<EntityMerge> compareWithDatabase(
-            SessionImplementor session, Connection connection, Map<EntityPersister, List<Object>> entities) throws SQLException {
+            Values values, Connection connection, Map<EntityPersister, List<Object>> entities) throws SQLException {
+        SessionImplementor session = values.session();
         boolean isAutoCommit = connection.getAutoCommit();
         if (isAutoCommit) {
             // PostgreSQL reads large objects only in a transaction.
@@ -121,11 +137,17 @@ public final class LoadedEntities {
             entities.forEach((persister, group) -> {
                 List<Object> ids = group.stream().map(entity -> session.getPersistenceContextInternal().getEntry(entity).getId())
                         .map(id -> persister.getIdentifierType().deepCopy(id, session.getFactory())).toList();
-                // This loads the copies in batches, so that `find` needs no query.
-                copies.byMultipleIds(persister.getEntityName()).multiLoad(ids);
+                Map<String, Object> hints = new HashMap<>();
+                if (values.isPartial()) {
+                    // Eager associations could load all entities of the loop again.
+                    hints.put("jakarta.persistence.fetchgraph", copies.createEntityGraph(persister.getMappedClass()));
+                } else {
+                    // This loads the copies in batches, so that `find` needs no query.
+                    copies.byMultipleIds(persister.getEntityName()).multiLoad(ids);
+                }
                 for (int i = 0; i < ids.size(); i++) {
-                    Object copy = Hibernate.unproxy(copies.find(persister.getMappedClass(), ids.get(i)));
-                    merges.add(new EntityMerge(session, group.get(i), (SessionImplementor) copies, copy));
+                    Object copy = Hibernate.unproxy(copies.find(persister.getMappedClass(), ids.get(i), hints));
+                    merges.add(new EntityMerge(values, group.get(i), (SessionImplementor) copies, copy));
                 }
             });
             return merges;

@@ -1,9 +1,13 @@
 package io.tenure.spring.internal.jpa;
 
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.function.BiFunction;
+import java.util.function.Function;
 import java.util.stream.IntStream;
 import org.hibernate.Hibernate;
 import org.hibernate.engine.spi.SessionImplementor;
@@ -18,8 +22,25 @@ import org.hibernate.type.descriptor.converter.spi.BasicValueConverter;
 import org.hibernate.type.descriptor.java.spi.FormatMapperBasedJavaType;
 import org.jspecify.annotations.Nullable;
 
-/** Compares the values of entities and of their copies from another session, and moves values into the application's session. */
-record Values(SessionImplementor session) {
+/**
+ * Compares the values of entities and of their copies from another session, and moves values into the application's session.
+ *
+ * @param isPartial whether the reload is {@linkplain ReloadBudget partial}; its copies do not show which associations are eager
+ */
+record Values(SessionImplementor session, boolean isPartial) {
+    /** Each of the others cancels one element with an equal key. */
+    static <T> List<T> minus(List<T> elements, List<T> others, Function<T, Object> key) {
+        Map<Object, Integer> counts = new HashMap<>();
+        others.forEach(other -> counts.merge(key.apply(other), 1, Integer::sum));
+        List<T> rest = new ArrayList<>();
+        for (T element : elements) {
+            if (counts.merge(key.apply(element), -1, Integer::sum) < 0) {
+                rest.add(element);
+            }
+        }
+        return rest;
+    }
+
     boolean areSame(Type type, @Nullable Object first, @Nullable Object second) {
         return Objects.equals(key(type, first), key(type, second));
     }
@@ -48,7 +69,8 @@ record Values(SessionImplementor session) {
             String name = type instanceof EntityType entity ? entity.getAssociatedEntityName() : persisterOf(value).getEntityName();
             Object id = idOf(value);
             Type idType = persisterOf(value).getIdentifierType();
-            return session.internalLoad(name, idType.isComponentType() ? adopt(idType, id) : id, Hibernate.isInitialized(value), false);
+            boolean isEager = isPartial || Hibernate.isInitialized(value);
+            return session.internalLoad(name, idType.isComponentType() ? adopt(idType, id) : id, isEager, false);
         } else if (type instanceof CompositeType embedded) {
             return embedded.replacePropertyValues(deepCopy(type, value), mapParts(embedded, value, this::adopt), session);
         }
