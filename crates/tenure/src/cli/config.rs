@@ -18,7 +18,7 @@ Examples:
   tenure config import shop shop.env
   tenure config set shop log.level debug --for 30m
   tenure config get shop
-  tenure config watch shop --file /etc/shop.env -- systemctl reload shop")]
+  tenure config watch shop --file /etc/shop.env --start-from-file -- systemctl reload shop")]
 pub enum Config {
     #[command(visible_alias = "list")]
     Ls(ConfigLs),
@@ -285,9 +285,9 @@ pub struct ConfigExport {
 ///
 /// While the cluster is unreachable, nothing changes. If the set changes while the command runs, the command runs once more.
 ///
-/// At the start, this command exits if the set does not exist or the login is refused. It also exits if the cluster is unreachable, unless
-/// the file exists and is not empty. After that, it reports each problem and continues. If the set is deleted or damaged, the file keeps
-/// the last version.
+/// At the start, this command exits if the set does not exist or the login is refused. Without --start-from-file, it also exits if the
+/// cluster is unreachable. After that, it reports each problem and continues. If the set is deleted or damaged, the file keeps the last
+/// version.
 ///
 /// Only the owner can read a new file. An existing file keeps its owner and mode. The file is replaced atomically. If that is impossible,
 /// for example because it is mounted into a container, it is written in place, and a reader can see parts of two versions.
@@ -302,7 +302,7 @@ pub struct ConfigExport {
 #[command(after_help = "\
 Examples:
   tenure config watch shop -- systemctl reload shop
-  tenure config watch shop --file /etc/shop.env -- systemctl reload shop
+  tenure config watch shop --file /etc/shop.env --start-from-file -- systemctl reload shop
   tenure config watch shop -o json         # prints each version")]
 pub struct ConfigWatch {
     /// Name of the set
@@ -313,6 +313,9 @@ pub struct ConfigWatch {
     /// Format of the file: env, docker, json, yaml, toml or properties [default: by its name]
     #[arg(long, requires = "file")]
     pub format: Option<FileFormat>,
+    /// If the cluster is unreachable at the start, keep the file and wait, unless the file is missing or empty
+    #[arg(long, requires = "file")]
+    pub start_from_file: bool,
     /// The command with its arguments
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,

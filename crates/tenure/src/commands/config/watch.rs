@@ -25,17 +25,18 @@ use crate::{
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Result<()> {
-    let cli::ConfigWatch { set, file, format, command } = args;
-    let has_copy = file
-        .as_ref()
-        .is_some_and(|path| fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0));
+    let cli::ConfigWatch { set, file, format, start_from_file, command } = args;
+    let waits_for_cluster = start_from_file
+        && file
+            .as_ref()
+            .is_some_and(|path| fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0));
     let mut file = match file {
         Some(path) => Some(ConfigFile::new(file_format(format, Some(&path))?, path)),
         None => None,
     };
     print::notes::detach()?;
     let mut unreadable = Problem::new("the set can be read again");
-    let mut reader = follow(&ConfigSet::new(client, set)?, has_copy, &mut unreadable).await?;
+    let mut reader = follow(&ConfigSet::new(client, set)?, waits_for_cluster, &mut unreadable).await?;
     // Signals are caught only for a command. Otherwise they end this process directly, even while standard output is blocked.
     let mut reload = if command.is_empty() { None } else { Some(Reload::new(command, file.as_ref())?) };
     let mut seen = None::<Arc<Items>>;
@@ -76,13 +77,17 @@ pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Re
 }
 
 /// Waits for a version that can be read. But an unreachable cluster, an unknown set or a missing permission at the very start is most
-/// likely a mistake in the setup. Only a copy in the file shows that the cluster was reachable before.
-async fn follow(set: &ConfigSet, has_copy: bool, unreadable: &mut Problem) -> Result<Reader, ConfigError> {
+/// likely a mistake in the setup. With `waits_for_cluster`, an unreachable cluster counts as an outage.
+async fn follow(
+    set: &ConfigSet,
+    waits_for_cluster: bool,
+    unreadable: &mut Problem,
+) -> Result<Reader, ConfigError> {
     let mut has_found_set = false;
     loop {
         match set.follow(None).await {
             Ok(reader) => return Ok(reader),
-            Err(ConfigError::Client(error)) if has_copy && error.is_transient() => {
+            Err(ConfigError::Client(error)) if waits_for_cluster && error.is_transient() => {
                 unreadable.set(Some(format!("continuing with the existing file ({error})")));
             }
             Err(

@@ -48,17 +48,20 @@ fn a_restarted_watcher_repeats_only_a_failed_command() {
 }
 
 #[test]
-fn a_watcher_starts_during_an_outage_only_with_a_saved_file() {
+fn a_watcher_starts_during_an_outage_only_with_the_flag_and_a_saved_file() {
     let mut server = start();
     server.kill();
-    assert!(!watch(&server, &LOAD).wait().success());
+    let start_from_file = |set| {
+        let arguments = ["config", "watch", set, "--file", "shop.env", "--start-from-file", "--"];
+        Process::start(server.command(&[&arguments[..], &LOAD[..]].concat()).current_dir(server.file("")))
+    };
+    assert!(!start_from_file("shop").wait().success());
     fs::write(server.file("shop.env"), "").expect("a file");
-    assert!(!watch(&server, &LOAD).wait().success());
+    assert!(!start_from_file("shop").wait().success());
     fs::write(server.file("shop.env"), "workers=2\n").expect("a file");
-    let watcher = watch(&server, &LOAD);
-    let mut of_missing_set = Process::start(
-        server.command(&["config", "watch", "common", "--file", "shop.env"]).current_dir(server.file("")),
-    );
+    assert!(!watch(&server, &LOAD).wait().success());
+    let watcher = start_from_file("shop");
+    let mut of_missing_set = start_from_file("common");
     for process in [&watcher, &of_missing_set] {
         process.stderr.wait_for("continuing with the existing file");
     }
