@@ -56,6 +56,7 @@ impl WebSessions {
             }
             let previous = head.as_mut().and_then(|result| result.take());
             let known = previous.filter(|stored| stored.session.revision >= base.revision);
+            let known_revision = known.as_ref().map(|stored| stored.session.revision);
             let stored = match known.or(base.stored.take()) {
                 Some(stored) => Some(stored),
                 None => self.read(base.id).await?,
@@ -63,6 +64,10 @@ impl WebSessions {
             let Some(stored) = stored else { return Ok(None) };
             let Some(document) = edit(&stored)? else { return Ok(None) };
             let written = self.write(stored, new_id, document).await?;
+            if written.as_ref().is_some_and(|written| Some(written.session.revision) == known_revision) {
+                // Nothing was written, so only a read shows whether another process has changed the session since the previous result.
+                continue;
+            }
             if let Some(result) = &mut head {
                 place.queue.response_count.fetch_add(1, Ordering::Relaxed);
                 **result = written.clone().filter(|_| new_id == base.id);

@@ -7,9 +7,9 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use serde_json::json;
 use tenure_agent::web_session::{Content, TowerStore, WebSession, WebSessionError, WebSessions};
-use tenure_testkit::{TestCluster, in_time, simulate};
+use tenure_testkit::{TestCluster, eventually, in_time, simulate};
 use tokio::time::{Instant, sleep};
-use tower_sessions::Session;
+use tower_sessions::{Expiry, Session};
 
 use super::{content, shop};
 use crate::clients::call_count;
@@ -149,5 +149,49 @@ fn a_change_behind_a_rotation_cannot_use_the_old_token() {
         let (rotated, changed) = tokio::join!(sessions.rotate(session), clear);
         assert_eq!(changed.unwrap(), None);
         assert_eq!(sessions.of_user("ann").await.unwrap(), [rotated.unwrap().unwrap().1]);
+    });
+}
+
+#[test]
+fn a_change_that_repeats_the_previous_one_overwrites_another_process() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let slow = shop(cluster.client("a"));
+        let fast = shop(cluster.client("b"));
+        let session = counter(&slow).await;
+        let stored = async || count(&fast.get(session.id).await.unwrap().unwrap().content);
+        let set = async |sessions: &WebSessions, count: u64| {
+            sessions.change(session.clone(), |content| content.data["count"] = count.into()).await.unwrap();
+        };
+        cluster.delay("a", Duration::from_millis(400));
+        tokio::join!(set(&slow, 1), async {
+            eventually("the first change is applied", async || stored().await == 1).await;
+            set(&fast, 2).await;
+            set(&slow, 1).await;
+        });
+        assert_eq!(stored().await, 1);
+    });
+}
+
+#[test]
+fn a_request_of_the_middleware_can_clear_the_data_and_set_the_expiry() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let store = Arc::new(TowerStore::new(process(&cluster, "a")));
+        let idle = |seconds| Some(Expiry::OnInactivity(Duration::from_secs(seconds).try_into().unwrap()));
+        let request = |id| Session::new(id, Arc::clone(&store), idle(5));
+        let first = request(None);
+        first.insert("cart", 1).await.unwrap();
+        first.save().await.unwrap();
+        let [clears, concurrent, last] = [first.id(); 3].map(request);
+        clears.clear().await;
+        concurrent.insert("theme", 2).await.unwrap();
+        for request in [clears, concurrent] {
+            request.set_expiry(idle(3600));
+            request.save().await.unwrap();
+        }
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(last.get::<u32>("cart").await.unwrap(), None);
+        assert_eq!(last.get::<u32>("theme").await.unwrap(), Some(2));
     });
 }
