@@ -156,8 +156,8 @@ pub struct Limits {
     /// How long a cached session can still pass a check after it has ended
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "1s")]
     pub session_max_stale: Duration,
-    /// Refuse a session as soon as its logout has returned, on any agent. Each namespace needs
-    /// `tenure cache allow /web-sessions/NAME/sessions/`. Without a namespace, the prefix is /sessions/
+    /// Refuse a session as soon as its logout has returned, on any agent. Checks read from the cluster until you run
+    /// `tenure cache allow /web-sessions/NAME/sessions/`. Without a namespace, they fail until you allow /sessions/
     #[arg(long, conflicts_with = "session_max_stale")]
     pub strict_sessions: bool,
     /// Memory limit for the cached sessions of each namespace

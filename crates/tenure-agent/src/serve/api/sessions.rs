@@ -9,13 +9,13 @@ use hyper::{
     header::{COOKIE, HeaderValue, WWW_AUTHENTICATE},
 };
 use serde_json::{Map, Value};
-use tenure_client::Reason;
 use tokio::time::timeout;
 
 use crate::{
     reports::sessions::{describe, namespaces},
     serve::{
         context::Context,
+        copies::sessions::refuses_cache,
         fields::Fields,
         http::{
             access::bearer,
@@ -169,10 +169,7 @@ pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
     let Ok(ids) = given(&call) else { return Ok(refusal()) };
     let checked = timeout(CHECK_TIME_MAX, first_with_user(&call.agent, &store, ids)).await;
     if let Ok(Err(WebSessionError::Client(error))) = &checked
-        && matches!(
-            error.reason(),
-            Some(Reason::CachesNotAllowed | Reason::TooManyCaches | Reason::NeedsUpgrade)
-        )
+        && refuses_cache(error)
     {
         return Err(Problem::unavailable(format!("--strict-sessions: {error}")));
     }

@@ -2,6 +2,8 @@
 //!
 //! Each namespace has its own cache, because permissions and strict caches apply to prefixes. A check needs none of the agent's tokens, and
 //! can name any namespace. So a namespace gets its cache only after a check has found a session in it.
+//!
+//! Checks in a namespace without a cache read from the cluster. That is slower, but as exact as a strict cache.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +13,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tenure_client::Client;
+use tenure_client::{Client, ClientError, Reason};
 use tokio::{
     sync::OnceCell,
     time::{sleep, timeout},
@@ -25,7 +27,7 @@ use crate::{
 /// Each cache costs memory, a watch, and several requests per second. Checks in further namespaces read from the cluster.
 const CACHED_NAMESPACES_MAX: usize = 32;
 
-/// At the limit, a cache that is unused for this long makes room for another.
+/// At the limit, a cache that is unused for this long makes room for another. A refused cache is also requested again this often.
 const UNUSED_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How long a stopping agent tries to release the leases of its caches.
@@ -39,6 +41,8 @@ pub(in crate::serve) struct Sessions {
     no_namespace_warning: Once,
     cache_without_namespace: CacheCell,
     namespaces: Mutex<BTreeMap<String, CachedNamespace>>,
+    /// The namespaces whose strict caches the cluster has refused, and whether it did so since the last eviction.
+    refused: Mutex<BTreeMap<String, bool>>,
     /// The holder of the caches' leases, if they are strict.
     strict_holder: Option<String>,
     max_stale: Duration,
@@ -57,6 +61,7 @@ impl Sessions {
             no_namespace_warning: Once::new(),
             cache_without_namespace: CacheCell::default(),
             namespaces: Mutex::default(),
+            refused: Mutex::default(),
             strict_holder: settings.strict_sessions.then(|| format!("agent {node}")),
             max_stale: settings.session_max_stale,
             cache_bytes_max: settings.session_cache_bytes_max,
@@ -93,7 +98,13 @@ impl Sessions {
                 cache
             }
         };
-        self.start(&cache, store).await?.check(id).await
+        match (self.start(&cache, store).await, store.namespace()) {
+            (Err(WebSessionError::Client(error)), Some(name)) if refuses_cache(&error) => {
+                self.record_refusal(name, &error);
+                Ok(store.get(id).await?.inspect(|session| store.touch_without_waiting(session)))
+            }
+            (started, _) => started?.check(id).await,
+        }
     }
 
     /// Removes a changed session from this agent's cache. Other agents learn of the change through their watches.
@@ -117,7 +128,7 @@ impl Sessions {
         if !allowed.iter().any(|allowed| allowed.prefix.starts_with(NAMESPACES.as_bytes())) {
             tracing::warn!(
                 %error,
-                "the strict cache of sessions has not started, so checks of sessions fail; a namespace needs `tenure cache allow {NAMESPACES}NAME/sessions/`"
+                "the strict cache of sessions has not started, so checks of sessions fail unless they name a namespace"
             );
         }
     }
@@ -125,6 +136,7 @@ impl Sessions {
     pub(in crate::serve) async fn keep_evicting(self: Arc<Self>) {
         loop {
             sleep(UNUSED_TIME_MAX).await;
+            self.refused().retain(|_, is_recent| mem::take(is_recent));
             let mut namespaces = self.namespaces();
             let has_room = namespaces.len() < CACHED_NAMESPACES_MAX;
             namespaces.retain(|_, namespace| mem::take(&mut namespace.was_used) || has_room);
@@ -149,14 +161,25 @@ impl Sessions {
         Some(Arc::clone(&namespace.cache))
     }
 
-    /// Returns `None` if there is no room.
+    /// Returns `None` if there is no room, or if the cluster has just refused this cache.
     fn add_cache(&self, name: &str) -> Option<CacheCell> {
+        if self.refused().get(name) == Some(&true) {
+            return None;
+        }
         let mut namespaces = self.namespaces();
         if namespaces.len() == CACHED_NAMESPACES_MAX {
             return None;
         }
         let new = CachedNamespace { cache: CacheCell::default(), was_used: true };
         Some(Arc::clone(&namespaces.entry(name.to_owned()).or_insert(new).cache))
+    }
+
+    fn record_refusal(&self, namespace: &str, error: &ClientError) {
+        let is_new = self.refused().insert(namespace.to_owned(), true).is_none();
+        self.namespaces().remove(namespace);
+        if is_new {
+            tracing::warn!(namespace, %error, "the strict cache of sessions has not started, so each check reads from the cluster");
+        }
     }
 
     async fn start<'a>(
@@ -185,4 +208,13 @@ impl Sessions {
     fn namespaces(&self) -> MutexGuard<'_, BTreeMap<String, CachedNamespace>> {
         self.namespaces.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn refused(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether the cluster works, but grants no strict cache.
+pub(in crate::serve) fn refuses_cache(error: &ClientError) -> bool {
+    matches!(error.reason(), Some(Reason::CachesNotAllowed | Reason::TooManyCaches | Reason::NeedsUpgrade))
 }

@@ -114,7 +114,6 @@ fn a_limited_agent_checks_its_namespace_strictly() {
         let a = start("a").await;
         let token = create(&a, SHOP).await;
         check(&a, WIKI, &token).await.fails(503, "may not read web sessions");
-        check(&a, SHOP, &token).await.fails(503, "tenure cache allow /web-sessions/shop/sessions/");
         cluster.admin().allow_caches("/web-sessions/shop/sessions/").await.unwrap();
         check(&a, SHOP, &token).await.ok();
         let b = start("b").await;
@@ -135,6 +134,33 @@ fn a_limited_agent_checks_its_namespace_strictly() {
         a.stop().await;
         let of_a = ListRequest { holder: "agent a".to_owned(), ..ListRequest::default() };
         assert_eq!(cluster.admin().list_leases(of_a).await.unwrap().leases, []);
+    });
+}
+
+#[test]
+fn strict_checks_read_from_the_cluster_until_the_namespace_allows_caches() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let strict = cluster.agent_with("a", |settings| settings.strict_sessions = true).await;
+        let other = cluster.agent("b").await;
+        for _ in 0..2 {
+            let token = create(&other, SHOP).await;
+            check(&strict, SHOP, &token).await.ok();
+            check(&strict, SHOP, &token).await.ok();
+            own(&other, "DELETE", SHOP, &token).send().await.ok();
+            assert_eq!(check(&strict, SHOP, &token).await.status, 401);
+            sleep(61 * SECOND).await;
+        }
+        assert_eq!(cluster.log("a").matches("tenure cache allow /web-sessions/shop/sessions/").count(), 1);
+
+        // Refused namespaces leave room for others.
+        for number in 0..32 {
+            let base = format!("{WIKI}{number}");
+            check(&strict, &base, &create(&other, &base).await).await.ok();
+        }
+        cluster.admin().allow_caches("/web-sessions/shop/sessions/").await.unwrap();
+        check(&strict, SHOP, &create(&other, SHOP).await).await.ok();
+        assert_eq!(strict.metric("cached_sessions").await, 1.0);
     });
 }
 
