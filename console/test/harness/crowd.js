@@ -54,6 +54,7 @@ export async function crowd(cluster, agent) {
   await cluster.json('config', 'set', TEAM, 'spring.datasource.password', 'hunter2');
   await cluster.json('config', 'set', 'damaged', 'workers', '4');
   await cluster.put('/config/damaged', '{oops');
+  await cluster.json('session', 'create', 'zelda', '--namespace', 'CustomerPortalEU'.repeat(4));
   await cluster.json('cache', 'allow', '/sessions/');
   await cluster.json('cache', 'allow', `registry/production/${TEAM}/`);
   await cluster.agent('--strict-sessions', '--node', 'ip-10-42-17-1.eu-central-1.compute.internal');
@@ -63,6 +64,7 @@ export async function crowd(cluster, agent) {
     ['?all=1', `${TEAM}-9`],
     ['search?q=RECONCIL', 'ledger_2026'],
     ['search?q=spring', 'datasource'],
+    ['search?q=zel', 'zelda'],
     ['leases?state=waiting', 'ledger_2026'],
     [`lease?id=${hex(ids[0])}`, 'Frankfurt'],
     [`lock?name=${LOCK}`, 'Frankfurt'],
