@@ -15,7 +15,7 @@ from string import Template
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-PAGES = ["docs/guides/java.md", "docs/guides/spring-cache.md", "docs/reference/java.md"]
+PAGES = ["docs/guides/java.md", "docs/guides/spring-cache.md", "docs/reference/java.md", "docs/reference/spring.md"]
 SOURCES = ["LICENSE", "clients/java", "crates/tenure-proto/proto"]
 ENDPOINT = "127.0.0.1:2379"
 # The oldest and the newest that the starter supports.
