@@ -18,6 +18,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from . import _arguments as arguments
+from . import _reentry as reentry
 from ._arguments import Text
 from ._handles import LockBase
 from ._runtime.log import warn_once
@@ -29,8 +30,8 @@ _G = TypeVar("_G", bound=AsyncIterable[Any] | AbstractAsyncContextManager[Any])
 
 _Function = Callable[..., Any]
 _Name = Text | Callable[..., Text]
-# These take the lock with a name. The second returns an `aio.Opening`.
-_Take = Callable[[Text], AbstractContextManager[LockBase, None]]
+# These take the lock with a name. The first is told whether it is for a generator. The second returns an `aio.Opening`.
+_Take = Callable[[Text, bool], AbstractContextManager[LockBase, None]]
 _TakeAsync = Callable[[Text], Any]
 
 
@@ -79,7 +80,7 @@ def _plain(name: _Name, take: _Take, function: _Function) -> _Function:
 
     def call(*positional: Any, **named: Any) -> Any:
         chosen = _choose(name, positional, named)
-        with take(chosen) as lock, lock._running():
+        with take(chosen, False) as lock, lock._running():
             result = function(*positional, **named)
         if wraps_generator and inspect.isgenerator(result):
             return _generator(chosen, take, lambda: result)()
@@ -106,11 +107,15 @@ def _coroutine(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
 
 def _generator(name: _Name, take: _Take, function: _Function) -> _Function:
     def call(*positional: Any, **named: Any) -> Generator[Any, Any, Any]:
-        with take(_choose(name, positional, named)) as lock:
+        with (
+            take(_choose(name, positional, named), True) as lock,
+            reentry.register(reentry.GeneratorLock(lock._core, lock._entry)) as held,
+        ):
             inner = function(*positional, **named)
             step, value = inner.send, None
             try:
                 while True:
+                    held.start_step()
                     lock._entry.check_protects()
                     try:
                         with lock._running():

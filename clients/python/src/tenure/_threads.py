@@ -143,7 +143,7 @@ class Lock(LockBase, _Waits):
             if statement.exit():
                 _upgrades.note_block(self._core, block)
 
-        runner.open(blocks.enter(start), blocks.end, guard)
+        runner.open(blocks.enter(start, blocks.prepare_reentry()), blocks.end, guard)
         return self
 
     @Exit
@@ -452,16 +452,17 @@ class Client(ClientBase, _Closing):
         permits: int | None = None,
         ephemeral: bool = False,
     ) -> Callable[[Callable[_P, _T]], Callable[_P, _T]]:
-        """A decorator that runs each call in a `with` block of `lock`. A call from within that block waits for itself.
+        """A decorator that runs each call in a `with` block of `lock`. A plain function must not call itself.
 
         `name` can be a function that gets the arguments of the call, and returns the name. A generator holds the lock
-        from its first step until it ends or is closed. `current_lock` tells the function of a risk or a loss.
+        from its first step until it ends or is closed, and its body and its consumer re-enter the lock.
+        `current_lock` tells the function of a risk or a loss.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
 
-        def take(chosen: Text) -> Lock:
+        def take(chosen: Text, for_generator: bool) -> Lock:
             core = self._core
-            return _open(core, options.start_run(core, chosen), core.locks.release, Lock)
+            return _open(core, options.start_run(core, chosen, for_generator=for_generator), core.locks.release, Lock)
 
         return functools.partial(_decorators.for_threads, name, take)
 
