@@ -327,3 +327,10 @@ def test_no_async_block_starts_on_a_closed_session(client: Client, server: Clust
                 pytest.fail("the block ran")
 
     run(server, scenario)
+
+
+def test_a_released_try_lock_is_acquired_again_by_its_first_block(client):
+    lock = client.lock("a", timeout=0)
+    lock.release()
+    with lock:
+        assert client.leader("a").key == lock.key

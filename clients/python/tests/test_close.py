@@ -59,7 +59,7 @@ def test_a_generator_finishes_and_reenters_during_a_close(client, server, pool):
             again.put("k", "v")
 
     with server.client(close_timeout=600) as other:
-        for lock in other.locked("a", ttl=600)(steps)():
+        for lock in other.locked("a", ttl=600, until_complete=True)(steps)():
             pool.submit(other.close)
             lock.wait_lost()
     assert client.get("k") and not client.leader("a")

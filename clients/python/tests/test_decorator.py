@@ -18,7 +18,7 @@ def hidden(function):
 
 @pytest.mark.parametrize("wrap", [lambda function: function, hidden])
 def test_a_generator_holds_the_lock_until_it_ends(client, wrap):
-    @client.locked("a", ttl=600)
+    @client.locked("a", ttl=600, until_complete=True)
     @wrap
     def echo():
         try:
@@ -135,7 +135,7 @@ def test_a_context_manager_holds_the_lock_and_rolls_back_after_a_loss(client, se
                 await lock.wait_lost()
 
     ends = []
-    outer, inner = [client.locked("a", ttl=600), contextlib.contextmanager][::order]
+    outer, inner = [client.locked("a", ttl=600, until_complete=True), contextlib.contextmanager][::order]
     with outer(inner(steps))():
         pass
     with pytest.raises(tenure.LockLost), outer(inner(steps))() as lock:
@@ -149,6 +149,15 @@ def test_the_consumer_of_a_returned_generator_can_take_the_lock(client, caplog):
     numbers = client.locked("a", ttl=600)(lambda: (number for number in range(2)))
     assert list(zip(numbers(), numbers(), strict=True)) == [(0, 0), (1, 1)]
     assert caplog.text.count("runs after its lock is released") == 1
+
+
+def test_by_default_a_generator_warns_and_can_take_the_lock_itself(client, caplog):
+    @client.locked("a", ttl=600)
+    def tokens():
+        with client.lock("a", timeout=0) as lock:
+            yield lock.token
+
+    assert len(list(tokens())) == 1 and "until_complete=True" in caplog.text
 
 
 def test_an_upgrade_succeeds_alone_and_fails_beside_others(client):
@@ -172,7 +181,7 @@ def test_an_upgrade_succeeds_alone_and_fails_beside_others(client):
 
 
 def test_a_thread_that_has_left_a_generator_does_not_own_its_lock(client):
-    reading = client.locked("a", ttl=600, shared=True)(lambda: (yield))()
+    reading = client.locked("a", ttl=600, shared=True, until_complete=True)(lambda: (yield))()
     with ThreadPoolExecutor(1) as pool:
         pool.submit(next, reading)
         assert isinstance(pool.submit(client.lock, "a", timeout=0.2).exception(), tenure.LockTimeout)

@@ -11,7 +11,6 @@ import inspect
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from . import _reentry as reentry
 from ._core import Core
 from ._interrupts import Guard, caller
 from ._leases.hold import CLOSING
@@ -73,7 +72,7 @@ class Blocks:
     def __init__(self, core: Core, entry: Entry) -> None:
         self._core = core
         self._latest = entry
-        self._again, self._timeout = entry.again, entry.request.timeout
+        self._again, self._timeout = entry.again, entry.claim.request.timeout
         # The first block gets the mutex by emptying this list. If it waited for the loop,
         # a cancellation could leave the lock held.
         self._first = [entry]
@@ -110,19 +109,15 @@ class Blocks:
                 "block the event loop. Use `async with` and a lock of `tenure.aio.Client`."
             )
 
-    def prepare_reentry(self) -> reentry.Take | None:
-        again, request = self._again, self._latest.request.repeated(self._timeout)
-        return reentry.prepare(self._core, request, lambda request: again(request.timeout))
-
-    async def enter(self, start: CallSite, reenter: reentry.Take | None = None) -> Block:
+    async def enter(self, start: CallSite) -> Block:
         """In the loop, no signal handler can interrupt these steps."""
         if not (block := self.adopt(start)):
             await asyncio.sleep(0)  # Lets `adopt` free the mutex before a timeout of 0 ends.
-            block = await self.acquire(start, reenter)
+            block = await self.acquire(start)
         self.push(block)
         return block
 
-    async def acquire(self, start: CallSite, reenter: reentry.Take | None = None) -> Block:
+    async def acquire(self, start: CallSite) -> Block:
         outer = self._innermost
         if outer and outer.start.owner.includes(start.owner):
             self._share_count += 1
@@ -141,7 +136,7 @@ class Blocks:
             await self._core.locks.release(self._latest)
             if self._latest.ended is CLOSING:
                 raise closed()
-            return Block(await (reenter() if reenter else self._again(max(0, end - now()))), start)
+            return Block(await self._again(max(0, end - now())), start)
         except BaseException:
             self._release_mutex()
             raise

@@ -18,7 +18,6 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from . import _arguments as arguments
-from . import _reentry as reentry
 from ._arguments import Text
 from ._handles import LockBase
 from ._runtime.log import warn_once
@@ -30,8 +29,8 @@ _G = TypeVar("_G", bound=AsyncIterable[Any] | AbstractAsyncContextManager[Any])
 
 _Function = Callable[..., Any]
 _Name = Text | Callable[..., Text]
-# These take the lock with a name. The first is told whether it is for a generator. The second returns an `aio.Opening`.
-_Take = Callable[[Text, bool], AbstractContextManager[LockBase, None]]
+# These take the lock with a name. The second returns an `aio.Opening`.
+_Take = Callable[[Text], AbstractContextManager[LockBase, None]]
 _TakeAsync = Callable[[Text], Any]
 
 
@@ -42,7 +41,8 @@ class AsyncDecorator(Protocol):
     def __call__(self, function: Callable[_P, _G], /) -> Callable[_P, _G]: ...
 
 
-def for_threads(name: _Name, take: _Take, function: _Function) -> _Function:
+def for_threads(name: _Name, take: _Take, until_complete: bool, function: _Function) -> _Function:
+    """Covering a generator is an option, because a consumer that takes the same lock would wait for itself."""
     arguments.function(function)
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
         raise InvalidArgument(f"{function!r} must not be async. Async functions need tenure.aio.Client.")
@@ -51,10 +51,11 @@ def for_threads(name: _Name, take: _Take, function: _Function) -> _Function:
         with function(*positional, **named) as value:
             yield value
 
-    if _is_made_by(contextlib.contextmanager, function):
+    if until_complete and _is_made_by(contextlib.contextmanager, function):
         return functools.wraps(function)(contextlib.contextmanager(_generator(name, take, enter)))
-    wrap = _generator if inspect.isgeneratorfunction(function) else _plain
-    return functools.wraps(function)(wrap(name, take, function))
+    if until_complete and inspect.isgeneratorfunction(function):
+        return functools.wraps(function)(_generator(name, take, function))
+    return functools.wraps(function)(_plain(name, take, until_complete, function))
 
 
 def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
@@ -73,16 +74,16 @@ def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function
     raise InvalidArgument(f"{function!r} must be an async function. Others need tenure.Client.")
 
 
-def _plain(name: _Name, take: _Take, function: _Function) -> _Function:
+def _plain(name: _Name, take: _Take, until_complete: bool, function: _Function) -> _Function:
     """It must not cover async results. The next call would block the event loop that the holder needs."""
     # Another decorator can hide that the whole body runs later.
     wraps_generator = _yields(inspect.unwrap(function))
 
     def call(*positional: Any, **named: Any) -> Any:
         chosen = _choose(name, positional, named)
-        with take(chosen, False) as lock, lock._running():
+        with take(chosen) as lock, lock._running():
             result = function(*positional, **named)
-        if wraps_generator and inspect.isgenerator(result):
+        if until_complete and inspect.isgenerator(result):
             return _generator(chosen, take, lambda: result)()
         if _is_deferred(result) or (
             wraps_generator and isinstance(result, AbstractContextManager | AbstractAsyncContextManager)
@@ -107,15 +108,11 @@ def _coroutine(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
 
 def _generator(name: _Name, take: _Take, function: _Function) -> _Function:
     def call(*positional: Any, **named: Any) -> Generator[Any, Any, Any]:
-        with (
-            take(_choose(name, positional, named), True) as lock,
-            reentry.register(reentry.GeneratorLock(lock._core, lock._entry)) as held,
-        ):
+        with take(_choose(name, positional, named)) as lock:
             inner = function(*positional, **named)
             step, value = inner.send, None
             try:
                 while True:
-                    held.start_step()
                     lock._entry.check_protects()
                     try:
                         with lock._running():
@@ -217,6 +214,6 @@ def _warn_uncovered(function: _Function) -> None:
     """The result may only deliver finished data. With a lock around it, a consumer that takes this lock would deadlock."""
     warn_once(
         "%s returns work that runs after its lock is released. Put `locked` directly on a function that yields or awaits. "
-        "Async functions need tenure.aio.Client.",
+        "A generator needs until_complete=True, and async functions need tenure.aio.Client.",
         getattr(function, "__qualname__", type(function).__name__),
     )

@@ -13,7 +13,6 @@ from typing import Any, Generic, NamedTuple, ParamSpec, Protocol, TypeVar
 from . import _arguments as arguments
 from . import _callbacks as callbacks
 from . import _redirect as redirect
-from . import _reentry as reentry
 from . import _upgrades as upgrades
 from ._arguments import Text
 from ._blocks import Blocks
@@ -138,18 +137,13 @@ class LockOptions(NamedTuple):
     def take(self, core: Core, name: Text) -> Work[Entry]:
         return self._prepare(core, name)()
 
-    def start_run(self, core: Core, name: Text, *, for_generator: bool = False) -> Work[Entry]:
-        return core.runs.start(self._prepare(core, name, for_generator), is_nested=bool(core.runs.current()))
+    def start_run(self, core: Core, name: Text) -> Work[Entry]:
+        return core.runs.start(self._prepare(core, name), is_nested=bool(core.runs.current()))
 
-    def _prepare(self, core: Core, name: Text, for_generator: bool = False) -> Callable[[], Work[Entry]]:
+    def _prepare(self, core: Core, name: Text) -> Callable[[], Work[Entry]]:
         request = Request.of(name, self.timeout, shared=self.shared, permits=self.permits, ephemeral=self.ephemeral)
         new_spec = core.grant_spec_factory(LeaseSpec(self.ttl, self.holder))
-        if for_generator:
-            for entry in upgrades.enclosing(core, request.name):
-                if reentry.covers(entry, request):
-                    return entry.reenter
-        take = functools.partial(core.locks.take_alone, new_spec)
-        return reentry.prepare(core, request, take) or functools.partial(take, upgrades.recognize(core, request))
+        return functools.partial(core.locks.take_alone, new_spec, upgrades.recognize(core, request))
 
 
 class Held:
@@ -233,10 +227,7 @@ class SessionBase(Held):
         return self._own
 
     def _acquire(self, request: Request) -> Work[Entry]:
-        take = functools.partial(self._core.locks.take, self._own)
-        if reenter := reentry.prepare(self._core, request, take, self._own):
-            return reenter()
-        return take(upgrades.recognize(self._core, request, self._own))
+        return self._core.locks.take(self._own, upgrades.recognize(self._core, request, self._own))
 
     def _check_can_start_block(self) -> None:
         self.check()

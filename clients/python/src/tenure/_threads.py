@@ -143,7 +143,7 @@ class Lock(LockBase, _Waits):
             if statement.exit():
                 _upgrades.note_block(self._core, block)
 
-        runner.open(blocks.enter(start, blocks.prepare_reentry()), blocks.end, guard)
+        runner.open(blocks.enter(start), blocks.end, guard)
         return self
 
     @Exit
@@ -451,20 +451,21 @@ class Client(ClientBase, _Closing):
         shared: bool = False,
         permits: int | None = None,
         ephemeral: bool = False,
+        until_complete: bool = False,
     ) -> Callable[[Callable[_P, _T]], Callable[_P, _T]]:
-        """A decorator that runs each call in a `with` block of `lock`. A plain function must not call itself.
+        """A decorator that runs each call in a `with` block of `lock`. A call from within that block waits for itself.
 
-        `name` can be a function that gets the arguments of the call, and returns the name. A generator holds the lock
-        from its first step until it ends or is closed, and its body and its consumer re-enter the lock.
-        `current_lock` tells the function of a risk or a loss.
+        `name` can be a function that gets the arguments of the call, and returns the name. `current_lock` tells the
+        function of a risk or a loss. With `until_complete`, a generator holds the lock from its first step until it ends
+        or is closed. Otherwise, it runs after the release, and the client logs a warning.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
 
-        def take(chosen: Text, for_generator: bool) -> Lock:
+        def take(chosen: Text) -> Lock:
             core = self._core
-            return _open(core, options.start_run(core, chosen, for_generator=for_generator), core.locks.release, Lock)
+            return _open(core, options.start_run(core, chosen), core.locks.release, Lock)
 
-        return functools.partial(_decorators.for_threads, name, take)
+        return functools.partial(_decorators.for_threads, name, take, until_complete)
 
     def current_lock(self) -> Lock:
         """The lock of the innermost function that `locked` or `lead` runs. Raises `RuntimeError` outside of one."""

@@ -11,42 +11,39 @@ import weakref
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-from . import _reentry as reentry
 from ._blocks import Block
 from ._core import Core
 from ._leases.lease import Lease
-from ._locks.acquisition import Entry
 from ._locks.queue import Request
 from ._runtime.owner import Owner
 
-# The blocks that have started in this context, each with the ID of its client's core.
+# The blocks with a shared lock or a permit that have started in this context, each with the ID of its client's core.
 _BLOCKS: ContextVar[tuple[tuple[int, weakref.ref[Block]], ...]] = ContextVar("tenure.blocks", default=())
 
 
 def note_block(core: Core, block: Block) -> None:
-    _BLOCKS.set(tuple((core_id, weakref.ref(one)) for core_id, one in (*_held(), (id(core), block))))
+    if not block.entry.claim.request.is_exclusive:
+        _BLOCKS.set(tuple((core_id, weakref.ref(one)) for core_id, one in (*_held(), (id(core), block))))
 
 
 def recognize(core: Core, request: Request, session: Lease | None = None) -> Request:
     """Marks the request if it is an upgrade. A try-lock is none, and neither is a call on another session."""
     if not request.is_exclusive or not request.timeout:
         return request
-    held = [entry for entry in enclosing(core, request.name) if session in (None, entry.acquisition.session)]
-    held += [lock.entry for lock, _ in reentry.consumed(core, request.name)]
-    entries = {entry for entry in held if not entry.claim.request.is_exclusive}
+    entries = {
+        block.entry
+        for core_id, block in _held()
+        if core_id == id(core)
+        and block.entry.claim.request.name == request.name
+        and session in (None, block.entry.acquisition.session)
+        and _encloses_caller(block)
+    }
     if not entries:
         return request
     # A claim that was re-entered elsewhere has another holder.
     holders = entries | {run.entry for run in core.runs.current()}
     own = (entry.claim for entry in entries if entry.acquisition.entries <= holders)
     return dataclasses.replace(request, upgrades=frozenset((claim.key, claim.token) for claim in own))
-
-
-def enclosing(core: Core, name: bytes) -> Iterator[Entry]:
-    """The entries of the blocks of this lock that the caller is in."""
-    for core_id, block in _held():
-        if core_id == id(core) and block.entry.claim.request.name == name and _encloses_caller(block):
-            yield block.entry
 
 
 def _held() -> Iterator[tuple[int, Block]]:

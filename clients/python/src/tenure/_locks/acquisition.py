@@ -68,8 +68,6 @@ class Entry(Hold):
         super().__init__(claim)
         self.acquisition = acquisition
         self.claim = claim
-        # A re-entry can have asked for less than its claim, or with another timeout.
-        self.request = claim.request
         # Repeats the call that made this entry, with the time that is left of its timeout.
         self.again = again
         self.is_released = False
