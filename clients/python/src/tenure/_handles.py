@@ -25,6 +25,7 @@ from ._leases.lease import Lease
 from ._leases.spec import LeaseSpec
 from ._locks.acquisition import Entry
 from ._locks.queue import Request
+from ._locks.runs import Runs
 from ._net import endpoint
 from ._net.tls import Tls
 from ._runtime.clock import now
@@ -48,9 +49,10 @@ class Source(Protocol[_T]):
 
 
 class IteratorBase(Generic[_T]):
-    def __init__(self, core: Core, watch: Source[_T]) -> None:
-        self._runner = core.runner
-        self._runs = core.runs
+    def __init__(self, runner: Runner, watch: Source[_T], *, runs: Runs | None = None) -> None:
+        """With `runs`, closing the client first ends the iterations of the functions that it waits for."""
+        self._runner = runner
+        self._runs = runs
         self._watch = watch
         self._is_closed = False
 

@@ -260,7 +260,8 @@ class _Iterator(IteratorBase[_T]):
     def __next__(self) -> _T:
         try:
             while (item := self._take()) is None:
-                self._runner.block(self._runs.wait_for_change(self._watch.fill))
+                fill = self._watch.fill
+                self._runner.block(self._runs.wait_for_change(fill) if self._runs else fill())
         except Closed:
             raise StopIteration from None
         return item
@@ -366,7 +367,9 @@ class Client(ClientBase, _Closing):
         """Reports all changes after this call, or from a revision on."""
         start = arguments.number("start_revision", start_revision)
         watch = _watch.Watch(self._core.watches, arguments.key_range(key, prefix), start)
-        return self._runner.open(watch.open(), _watch.Watch.close, functools.partial(Watch, self._core))
+        return self._runner.open(
+            watch.open(), _watch.Watch.close, functools.partial(Watch, self._runner, runs=self._core.runs)
+        )
 
     def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Cache:
         """A `strict` cache returns no older value once a write is acknowledged. The prefix must allow that."""
@@ -421,7 +424,9 @@ class Client(ClientBase, _Closing):
     def watch_leases(self, *, ids: Iterable[int] | None = None, key_prefix: Text = "") -> LeaseWatch:
         """Reports leases that are granted, get their resource, are late or end after this call."""
         watch = lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
-        return self._runner.open(watch.open(), type(watch).close, functools.partial(LeaseWatch, self._core))
+        return self._runner.open(
+            watch.open(), type(watch).close, functools.partial(LeaseWatch, self._runner, runs=self._core.runs)
+        )
 
     def lock(
         self,

@@ -377,7 +377,7 @@ class Client(ClientBase, _Closing):
         start = arguments.number("start_revision", start_revision)
         watch = _watch.Watch(self._core.watches, arguments.key_range(key, prefix), start)
         return _open(
-            self._runner, watch.open, _watch.Watch.close, lambda watch: Watch(self._core, watch), repeats=False
+            self._runner, watch.open, _watch.Watch.close, lambda watch: Watch(self._runner, watch), repeats=False
         )
 
     def cache(self, prefix: Text, *, max_age: float = 10, strict: bool = False) -> Opening[Cache]:
@@ -425,7 +425,7 @@ class Client(ClientBase, _Closing):
     def watch_leases(self, *, ids: Iterable[int] | None = None, key_prefix: Text = "") -> Opening[LeaseWatch]:
         """Reports leases that are granted, get their resource, are late or end after it has opened."""
         watch = lease_table.LeaseWatch(self._core.watches.supervisor, ids, key_prefix)
-        wrap = functools.partial(LeaseWatch, self._core)
+        wrap = functools.partial(LeaseWatch, self._runner)
         return _open(self._runner, watch.open, type(watch).close, wrap, repeats=False)
 
     def lock(
