@@ -29,6 +29,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.concurrent.locks.LockSupport;
 import org.jspecify.annotations.Nullable;
 import org.junit.jupiter.api.Test;
 import org.junit.platform.commons.support.ReflectionSupport;
@@ -71,13 +72,16 @@ class FullHeapTest extends ServerFixture {
 
         public static void main(String[] arguments) throws Exception {
             Loop loop = new Loop();
+            // The first use of a class needs memory.
+            LockSupport.parkNanos(1);
+            CompletableFuture.completedFuture("").join();
             CompletableFuture<Object> call = loop.submit(() -> loop.offload(() -> {
                 Application.takeAllMemory();
                 return new byte[1 << 20];
             }));
             // Other ways to wait need memory.
             while (!loop.isDamaged() && !call.isDone()) {
-                Thread.sleep(50);
+                LockSupport.parkNanos(50 * Clock.MILLISECOND);
             }
             Application.ballast = null;
             assertThatThrownBy(() -> resultOf(call)).isInstanceOf(TenureException.class);
@@ -170,15 +174,17 @@ class FullHeapTest extends ServerFixture {
         /** Returns a call that was waiting for the lock. */
         private static CompletableFuture<HeldLock> loseInFullHeap(Tenure client, DistributedLock lock) throws InterruptedException {
             HeldLock held = lock.acquire();
-            BlockingQueue<Loss> losses = new LinkedBlockingQueue<>();
-            held.onLost(losses::add);
+            // The callback can run while the heap is full, so it must not need memory.
+            AtomicReference<Loss> loss = new AtomicReference<>();
+            held.onLost(loss::set);
             CompletableFuture<HeldLock> waiter = lock.acquireAsync();
             awaitRenewals(client, 2);
             while (held.isHeld()) {
                 fillHeap();
                 client.pingAsync().exceptionally(error -> "").join();
             }
-            assertThat(nextOf(losses).kind()).isEqualTo(Loss.Kind.DEADLINE_PASSED);
+            eventually(() -> assertThat(loss.get()).isNotNull());
+            assertThat(requireNonNull(loss.get()).kind()).isEqualTo(Loss.Kind.DEADLINE_PASSED);
             return waiter;
         }
 
