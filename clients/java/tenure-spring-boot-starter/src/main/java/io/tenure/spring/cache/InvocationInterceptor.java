@@ -88,11 +88,12 @@ final class InvocationInterceptor extends CacheInterceptor {
 
     private static @Nullable Object runAfter(@Nullable Object result, Runnable task) {
         if (result instanceof CompletableFuture<?> future) {
-            return future.whenComplete((value, error) -> task.run());
+            // A stage skips its action if the caller cancels it, or lets it time out.
+            return future.whenComplete((value, error) -> task.run()).copy();
         } else if (HAS_REACTOR && result instanceof Mono<?> mono) {
-            return mono.doOnTerminate(task);
+            return mono.doOnTerminate(task).doOnCancel(task);
         } else if (HAS_REACTOR && result instanceof Flux<?> flux) {
-            return flux.doOnTerminate(task);
+            return flux.doOnTerminate(task).doOnCancel(task);
         }
         task.run();
         return result;

@@ -3,6 +3,10 @@ package io.tenure.spring.cache;
 import io.tenure.Subscription;
 import io.tenure.internal.cache.SharedCaches;
 import io.tenure.internal.cache.Version;
+import java.util.Collections;
+import java.util.Map;
+import java.util.Objects;
+import java.util.WeakHashMap;
 import org.jspecify.annotations.Nullable;
 import org.springframework.util.ClassUtils;
 
@@ -19,6 +23,8 @@ final class Origins {
     private final SharedCaches shared;
     @SuppressWarnings("ThreadLocalUsage") // An application has one instance.
     private final ThreadLocal<Version> requestStart = new ThreadLocal<>();
+    /** When the first transaction of each entity manager began. Listeners still get its entities after the commit. */
+    private final Map<Object, Version> entityManagerStarts = Collections.synchronizedMap(new WeakHashMap<>());
 
     /** The data of a value is not older than this version, and may depend on the commit of this transaction. */
     record Origin(Version since, @Nullable CacheTransaction transaction) {}
@@ -40,12 +46,25 @@ final class Origins {
         return requestStart::remove;
     }
 
+    void beginTransaction() {
+        TransactionHooks.entityManagers().forEach(manager -> entityManagerStarts.putIfAbsent(manager, shared.version()));
+    }
+
     Origin current() {
         CacheTransaction transaction = HAS_TRANSACTIONS ? TransactionHooks.current(shared) : null;
         Version request = requestStart.get();
-        if (request != null && TransactionHooks.hasEntityManager()) {
+        if (request != null && !TransactionHooks.entityManagers().isEmpty()) {
             return new Origin(request, transaction);
         }
-        return new Origin(transaction == null ? shared.version() : transaction.start, transaction);
+        return new Origin(transaction == null ? startOutsideTransaction() : transaction.start, transaction);
+    }
+
+    private Version startOutsideTransaction() {
+        if (!HAS_TRANSACTIONS) {
+            return shared.version();
+        }
+        // Versions have no order, so the start of several entity managers is unknown.
+        return TransactionHooks.entityManagers().stream().map(entityManagerStarts::get).filter(Objects::nonNull).distinct()
+                .reduce((one, other) -> Version.UNKNOWN).orElseGet(shared::version);
     }
 }

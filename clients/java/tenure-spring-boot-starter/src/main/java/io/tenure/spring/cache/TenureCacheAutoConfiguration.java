@@ -70,7 +70,7 @@ public final class TenureCacheAutoConfiguration {
             return () -> managers.forEach(manager -> {
                 if (manager instanceof PlatformTransactionManager && manager instanceof ConfigurableTransactionManager configurable) {
                     List<TransactionExecutionListener> listeners = new ArrayList<>(configurable.getTransactionExecutionListeners());
-                    listeners.add(new TransactionHooks(caches.shared));
+                    listeners.add(new TransactionHooks(caches.shared, caches.origins));
                     configurable.setTransactionExecutionListeners(listeners);
                 }
             });

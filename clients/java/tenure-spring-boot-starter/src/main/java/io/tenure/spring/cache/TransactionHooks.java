@@ -2,6 +2,7 @@ package io.tenure.spring.cache;
 
 import io.tenure.internal.cache.SharedCaches;
 import io.tenure.internal.cache.Version;
+import java.util.List;
 import org.jspecify.annotations.Nullable;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionExecution;
@@ -14,9 +15,11 @@ final class TransactionHooks implements TransactionExecutionListener {
     static final String ENTITY_MANAGER_HOLDER = "org.springframework.orm.jpa.EntityManagerHolder";
 
     private final SharedCaches shared;
+    private final Origins origins;
 
-    TransactionHooks(SharedCaches shared) {
+    TransactionHooks(SharedCaches shared, Origins origins) {
         this.shared = shared;
+        this.origins = origins;
     }
 
     static boolean canWrite() {
@@ -24,9 +27,9 @@ final class TransactionHooks implements TransactionExecutionListener {
                 && !TransactionSynchronizationManager.isCurrentTransactionReadOnly();
     }
 
-    static boolean hasEntityManager() {
+    static List<Object> entityManagers() {
         return TransactionSynchronizationManager.getResourceMap().values().stream()
-                .anyMatch(resource -> resource.getClass().getName().equals(ENTITY_MANAGER_HOLDER));
+                .filter(resource -> resource.getClass().getName().equals(ENTITY_MANAGER_HOLDER)).toList();
     }
 
     /** The start of a transaction is unknown if its manager is not a bean. */
@@ -37,6 +40,7 @@ final class TransactionHooks implements TransactionExecutionListener {
     @Override
     public void afterBegin(TransactionExecution execution, @Nullable Throwable failure) {
         findOrRegister(shared, shared.version());
+        origins.beginTransaction();
     }
 
     /** Spring 6.1 does not call {@link Synchronization#savepointRollback}. */

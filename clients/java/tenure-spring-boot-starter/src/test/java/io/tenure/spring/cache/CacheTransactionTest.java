@@ -2,17 +2,32 @@ package io.tenure.spring.cache;
 
 import static org.assertj.core.api.Assertions.assertThat;
 
+import jakarta.persistence.Entity;
+import jakarta.persistence.EntityManager;
+import jakarta.persistence.Id;
 import jakarta.servlet.Filter;
 import java.util.ArrayList;
 import java.util.List;
+import org.hibernate.cfg.Configuration;
 import org.junit.jupiter.api.Test;
 import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.orm.jpa.JpaTransactionManager;
+import org.springframework.orm.jpa.SharedEntityManagerCreator;
+import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** Others see no uncommitted value, and no old value after the commit. */
 class CacheTransactionTest extends TwoInstances {
+    @Entity(name = "Price")
+    static class Price {
+        @Id
+        long id = 1;
+        String label = "old";
+    }
+
     private void assertNotCached() {
         elsewhere(() -> assertThat(second.cache("items").get(key)).isNull());
     }
@@ -69,6 +84,36 @@ class CacheTransactionTest extends TwoInstances {
             TransactionSynchronizationManager.unbindResource(this);
         });
         assertNotCached();
+    }
+
+    @Test
+    void aListenerStoresNoOldEntityAfterTheCommit() {
+        // A random key could share its group with the unchanged one.
+        key = "price";
+        var settings = new Configuration().addAnnotatedClass(Price.class)
+                .setProperty("hibernate.connection.url", "jdbc:h2:mem:prices").setProperty("hibernate.hbm2ddl.auto", "create");
+        try (var database = settings.buildSessionFactory()) {
+            database.inTransaction(session -> session.persist(new Price()));
+            EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(database);
+            var manager = new JpaTransactionManager(database);
+            first.context().getBean(ConfigurableTransactionManager.class).getTransactionExecutionListeners().forEach(manager::addListener);
+            new TransactionTemplate(manager).executeWithoutResult(status -> {
+                entities.find(Price.class, 1L);
+                elsewhere(() -> {
+                    database.inTransaction(session -> session.find(Price.class, 1L).label = "new");
+                    first.bean().evict(key);
+                });
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void afterCompletion(int outcome) {
+                        first.bean().get(key, () -> entities.find(Price.class, 1L).label);
+                        first.get("unchanged", "stored");
+                    }
+                });
+            });
+        }
+        assertThat(second.get(key, "new")).isEqualTo("new");
+        assertThat(second.get("unchanged", "loaded")).isEqualTo("stored");
     }
 
     @Test

@@ -13,6 +13,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.cache.Cache;
+import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /** Spring's annotations never return an old value after a change. */
@@ -104,6 +105,24 @@ class CacheableTest extends TwoInstances {
             change.run();
             assertThat(second.cache("items").get(key)).isNull();
         }
+    }
+
+    @Test
+    void theSecondEvictionRunsIfTheCallerGivesUpOnAFuture() {
+        CompletableFuture<Object> work = new CompletableFuture<>();
+        first.bean().evictBefore(key, () -> work).cancel(false);
+        second.get(key, "old");
+        work.complete("written");
+        assertThat(second.cache("items").get(key)).isNull();
+    }
+
+    @Test
+    void theSecondEvictionRunsIfTheCallerCancelsAPublisher() {
+        Mono<Object> load = Mono.fromSupplier(() -> second.get(key, "old"));
+        first.bean().evictBefore(key, () -> Flux.concat(load, Mono.never())).blockFirst();
+        assertThat(second.cache("items").get(key)).isNull();
+        first.bean().evictBefore(key, () -> load.then(Mono.never())).subscribe().dispose();
+        assertThat(second.cache("items").get(key)).isNull();
     }
 
     @Test
