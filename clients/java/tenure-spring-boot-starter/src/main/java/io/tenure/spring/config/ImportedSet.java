@@ -28,6 +28,7 @@ final class ImportedSet {
 
     private final Log log;
     private final @Nullable Path file;
+    private boolean wasMissingAtStart;
 
     ImportedSet(SetLocation location, @Nullable String directory, Log log) {
         this.location = location;
@@ -47,6 +48,7 @@ final class ImportedSet {
             if (!location.mayBeMissing || !(e instanceof NotFoundException || e instanceof UnavailableException)) {
                 throw new ImportException(location.toString(), e);
             }
+            wasMissingAtStart = e instanceof NotFoundException;
             log.warn("starting without " + location + ": " + e.getMessage());
         }
     }
@@ -90,6 +92,13 @@ final class ImportedSet {
                 new ConfigFile(file, log::warn).save(config);
             } catch (IOException e) {
                 log.warn("cannot create tenure.config.directory: " + e);
+            }
+        } else if (file != null && wasMissingAtStart) {
+            // A start during an outage would bring the deleted set back.
+            try {
+                Files.deleteIfExists(file);
+            } catch (IOException e) {
+                log.warn("cannot delete the copy of " + location + ": " + e);
             }
         }
     }

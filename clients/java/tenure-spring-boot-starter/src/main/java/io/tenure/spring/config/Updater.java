@@ -27,11 +27,13 @@ final class Updater {
     private final ConfigurableApplicationContext context;
     private final List<ImportedSet> sets;
     private final @Nullable CloudRefresh cloud;
+    private final LogLevels logLevels;
 
     Updater(ConfigurableApplicationContext context, List<ImportedSet> sets) {
         this.context = context;
         this.sets = sets;
         cloud = HAS_CLOUD ? new CloudRefresh(context) : null;
+        logLevels = new LogLevels(context);
     }
 
     synchronized void offer(ImportedSet set, Config config) {
@@ -122,7 +124,7 @@ final class Updater {
     private void install(List<Version> versions, Set<String> keys) {
         Map<String, LogLevel> levels = LogLevels.in(context.getEnvironment());
         replace(context.getEnvironment(), versions);
-        LogLevels.update(context, levels);
+        logLevels.update(levels);
         if (cloud != null) {
             cloud.run(keys);
         }

@@ -123,4 +123,14 @@ class ImportTest extends ImportFixture {
         eventually(() -> assertThat(Thread.getAllStackTraces().keySet())
                 .noneMatch(thread -> thread.getName().startsWith("tenure-") && !before.contains(thread)));
     }
+
+    @Test
+    void anOutageDoesNotBringBackADeletedOptionalSet() throws IOException {
+        Files.writeString(Files.createDirectory(folder.resolve("copies")).resolve("canary.json"), "{\"banner\":\"old\"}");
+        start(Shop.class, "optional:tenure:canary").close();
+        server.close();
+        try (var context = start(Shop.class, "optional:tenure:canary", HASTY)) {
+            assertThat(context.getEnvironment().getProperty("banner")).isNull();
+        }
+    }
 }

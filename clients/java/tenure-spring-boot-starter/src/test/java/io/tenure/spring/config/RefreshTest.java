@@ -19,6 +19,8 @@ import org.springframework.boot.SpringBootVersion;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.logging.LogLevel;
+import org.springframework.boot.logging.LoggingSystem;
 import org.springframework.cloud.autoconfigure.ConfigurationPropertiesRebinderAutoConfiguration;
 import org.springframework.cloud.autoconfigure.RefreshAutoConfiguration;
 import org.springframework.cloud.context.config.annotation.RefreshScope;
@@ -206,5 +208,22 @@ class RefreshTest extends ImportFixture {
         // Spring Cloud 5 resets each bean to the defaults of its constructor.
         Settings expected = SpringBootVersion.getVersion().startsWith("3.") ? new Shop().mail().getSender() : new Settings();
         assertThat(context.getBean(Mail.class).getSender()).usingRecursiveComparison().isEqualTo(expected);
+    }
+
+    @Test
+    void loggersReturnToTheLevelsThatTheyHadWithoutProperties() throws InterruptedException {
+        LoggingSystem system = context.getBean(LoggingSystem.class);
+        Map<String, LogLevel> levels = Map.of("ROOT", LogLevel.WARN, "noisy", LogLevel.OFF, "org.hibernate.SQL", LogLevel.ERROR);
+        levels.forEach(system::setLogLevel);
+        try {
+            tenure.config("common").put("logging.level", Map.of("root", "info", "noisy", "info", "sql", "info"));
+            nextEvent();
+            levels.keySet().forEach(name -> assertThat(system.getLoggerConfiguration(name).getConfiguredLevel()).isEqualTo(LogLevel.INFO));
+            tenure.config("common").publish(Map.of("a", 1));
+            nextEvent();
+            levels.forEach((name, level) -> assertThat(system.getLoggerConfiguration(name).getConfiguredLevel()).isEqualTo(level));
+        } finally {
+            levels.keySet().forEach(name -> system.setLogLevel(name, LogLevel.INFO));
+        }
     }
 }
