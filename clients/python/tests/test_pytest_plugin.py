@@ -130,3 +130,28 @@ def test_same_server(tenure_server):
     done = run(tmp_path, code, TENURE_ENDPOINTS=server.addresses[0], TMPDIR=str(tmp_path))
     assert done.returncode == 0 and not client.get("k") and not servers(tmp_path), done.stdout
     assert "ERROR: TENURE_BIN is '/missing'" in run(tmp_path, code, TENURE_BIN="/missing").stderr
+
+
+def test_isolation_holds_if_the_project_sets_the_variable(client, server, tmp_path):
+    sets_variable = f"import os; os.environ['TENURE_ENDPOINTS'] = '{server.addresses[0]}'"
+    code = f"""
+import subprocess, sys, tenure
+
+def write():
+    subprocess.run([sys.executable, "-c", "import tenure; tenure.Client(timeout=60).put('k', 'child')"], check=True)
+
+tenure.Client(timeout=60).put("k", "import")
+{sets_variable}
+
+def test_without_fixture():
+    write()
+    {sets_variable}
+
+def test_same_server(tenure_server):
+    write()
+    assert tenure.Client(tenure_server.endpoint, timeout=60).get("k").version == 3
+"""
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntenure_isolate = true")
+    (tmp_path / "conftest.py").write_text(sets_variable)
+    done = run(tmp_path, code)
+    assert not client.get("k") and done.returncode == 0, done.stdout

@@ -71,12 +71,26 @@ def pytest_configure(config: pytest.Config) -> None:
     _isolate(config)
 
 
+def pytest_collection_finish(session: pytest.Session) -> None:
+    _isolate(session.config)
+
+
 def _isolate(config: pytest.Config) -> None:
-    global _early_server
-    if _early_server or not config.getini("tenure_isolate"):
+    """Later calls restore the variable, because a plugin or a module can set it, for example from a .env file."""
+    if not config.getini("tenure_isolate"):
         return
     stack = contextlib.ExitStack()
     config.add_cleanup(stack.close)
+    _ensure_redirect(stack, _early_server or _start_early_server(stack))
+
+
+def _ensure_redirect(stack: contextlib.ExitStack, server: Server) -> None:
+    if not _redirect.is_active() or os.environ.get("TENURE_ENDPOINTS") != server.endpoint:
+        stack.enter_context(_redirected(server.endpoint))
+
+
+def _start_early_server(stack: contextlib.ExitStack) -> Server:
+    global _early_server
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tenure-")))
     try:
         _early_server = stack.enter_context(_run(_program(), folder))
@@ -84,7 +98,7 @@ def _isolate(config: pytest.Config) -> None:
         stack.close()
         raise pytest.UsageError(error.msg) from None
     stack.callback(_forget_early_server)
-    stack.enter_context(_redirected(_early_server.endpoint))
+    return _early_server
 
 
 def _forget_early_server() -> None:
@@ -121,10 +135,9 @@ def tenure_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
     The program is TENURE_BIN, or `tenure` on the PATH.
     """
-    if _early_server:
-        yield _early_server
-        return
-    with _run(_program(), tmp_path_factory.mktemp("tenure")) as server, _redirected(server.endpoint):
+    with contextlib.ExitStack() as stack:
+        server = _early_server or stack.enter_context(_run(_program(), tmp_path_factory.mktemp("tenure")))
+        _ensure_redirect(stack, server)
         yield server
 
 
