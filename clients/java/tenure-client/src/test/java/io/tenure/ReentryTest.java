@@ -1,8 +1,10 @@
 package io.tenure;
 
+import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofMinutes;
+import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -11,6 +13,7 @@ import java.util.Arrays;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
 /** A thread asks for more than it holds: the exclusive side, further names, or more time. */
@@ -99,12 +102,29 @@ class ReentryTest extends ServerFixture {
     }
 
     @Test
+    @Tag("long")
+    void aStallEndsOnlyACallWithoutATimeout() throws Exception {
+        Background<?> cycle = Background.start(() -> {
+            tenure.lock(name + "a").asJavaLock().lock();
+            other.lock(name + "a").and(name + "b").acquireAsync();
+            eventually(() -> assertThat(other.list(name + "b/")).hasSize(1));
+            other.lock(name + "b").and(name + "c").acquireAsync();
+            eventually(() -> assertThat(other.list(name + "c/")).hasSize(1));
+            ThreadLock ascending = tenure.lock(name + "a").and(name + "c").asUpgradableLock();
+            return assertThatThrownBy(ascending::lock).isInstanceOf(LockTimeoutException.class);
+        });
+        tenure.lock(name).asJavaLock().lock();
+        other.lock(name).acquireAsync();
+        other.lock(name + 2).expireAfter(ofSeconds(35)).acquire();
+        assertThat(tenure.lock(name).and(name + 2).asUpgradableLock().tryLock(1, TimeUnit.DAYS)).isTrue();
+        cycle.join();
+    }
+
+    @Test
     void twoThreadsThatAddEachOthersNamesFindTheirCycle() throws Exception {
         CountDownLatch holding = new CountDownLatch(2);
-        long start = System.nanoTime();
         Background<Boolean> rival = Background.start(() -> holdAndAdd(other, name + 2, name, holding));
         assertThat(Arrays.asList(holdAndAdd(tenure, name, name + 2, holding), rival.join())).contains(false);
-        assertThat(System.nanoTime() - start).as("earlier than a stall ends").isLessThan(TimeUnit.SECONDS.toNanos(30));
     }
 
     private static boolean holdAndAdd(Tenure client, String held, String added, CountDownLatch holding) throws InterruptedException {

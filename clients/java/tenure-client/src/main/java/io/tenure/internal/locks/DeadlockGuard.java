@@ -26,11 +26,13 @@ import java.util.stream.Stream;
  * <p>The guard looks for a rival that is behind this thread in the queue of a held name, and ahead of it in that of a new name. Claims do
  * not name their thread, but keys with the same mod revision have the same owner. So the guard writes all keys of its thread in one
  * transaction, and the guard of a rival can then recognize them. Other cycles are invisible, so a time limit ends those.
+ *
+ * <p>The order of the names cannot exclude a cycle. A thread that holds a and adds c deadlocks with waiters for {a, b} and {b, c}.
  */
 final class DeadlockGuard {
     /** Most waits end before the first check. A random addition makes it unlikely that both sides of a deadlock give up. */
     private static final long CHECK_INTERVAL_MIN = 500 * MILLISECOND;
-    /** How long the thread may block others while no claim ahead of it leaves. */
+    /** How long a call without a timeout may block others while no claim ahead of it leaves. */
     private static final long STALL_MAX = 30 * SECOND;
 
     private final Core core;
@@ -80,7 +82,8 @@ final class DeadlockGuard {
         aheadCount = count;
         // Without child leases, as on etcd, threads of one client wait for each other without claims.
         boolean mayHaveLocalCycle = hasLocalWaiters && waiting.isEmpty();
-        if (mayHaveLocalCycle || hasCycle(holding, waiting) || Clock.now() - stalledSince > STALL_MAX) {
+        boolean hasStalled = !call.hasTimeout && Clock.now() - stalledSince > STALL_MAX;
+        if (mayHaveLocalCycle || hasCycle(holding, waiting) || hasStalled) {
             call.stopWaiting();
         } else if (blocksOthers) {
             writeTogether(Stream.concat(holding.stream(), waiting.stream()).map(place -> place.own).collect(Collectors.toList()));

@@ -16,6 +16,8 @@ import org.jspecify.annotations.Nullable;
  * session is lost during the wait.
  */
 final class LockCall {
+    final boolean hasTimeout;
+
     private final Sessions sessions;
     private final Loop loop;
     private final LockSpec spec;
@@ -29,6 +31,7 @@ final class LockCall {
     LockCall(Sessions sessions, LockSpec spec, long timeout, CompletableFuture<Void> cancelled) {
         this.sessions = sessions;
         this.spec = spec;
+        hasTimeout = timeout < Clock.FOREVER;
         loop = sessions.core.loop;
         acquireTimeout = new AcquireTimeout(sessions.core.cluster, timeout, cancelled, result);
     }
