@@ -308,7 +308,6 @@ final class Client implements Tenure, StopsWork {
 
     @Override
     public void close() {
-        loop.beginClose();
         core.work.stop(closeTimeout);
         core.cluster.close();
     }

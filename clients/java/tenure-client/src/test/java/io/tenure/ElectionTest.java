@@ -3,6 +3,7 @@ package io.tenure;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
+import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofSeconds;
 import static java.util.Objects.requireNonNull;
 import static org.assertj.core.api.Assertions.assertThat;
@@ -117,7 +118,7 @@ class ElectionTest extends ServerFixture {
     @Test
     void theLoopReturnsIfTheClientIsClosedDuringACallOfTheWork() throws Exception {
         for (int i = 0; i < 10; i++) {
-            Tenure client = client(settings());
+            Tenure client = client(settings().closeTimeout(ofMillis(50)));
             client.election(name).lead("a", leadership -> {
                 Background.start(() -> {
                     client.close();

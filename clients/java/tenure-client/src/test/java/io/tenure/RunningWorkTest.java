@@ -55,17 +55,17 @@ class RunningWorkTest extends ServerFixture {
     }
 
     @Test
-    void workThatIgnoresItsInterruptIsServedAtFirstAndThenFails() throws Exception {
+    void aLongCleanupMayLeaveItsInterruptFlagSet() throws Exception {
         Tenure client = client(settings().closeTimeout(LONG));
         CountDownLatch started = new CountDownLatch(1);
         Background<?> loop = Background.start(() -> {
             client.election(name).lead("a", leadership -> {
                 awaitInterrupt(started);
                 Thread.currentThread().interrupt();
-                leadership.txn().put(name, "saved").commit();
-                while (true) {
+                for (int i = 0; i < 1100; i++) {
                     client.get(name);
                 }
+                leadership.txn().put(name, "saved").commit();
             });
             return true;
         });

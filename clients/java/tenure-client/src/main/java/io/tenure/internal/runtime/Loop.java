@@ -12,7 +12,6 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
-import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -40,8 +39,6 @@ public final class Loop implements Executor {
     public static final long RETRY_PAUSE = 25 * MILLISECOND;
 
     private static final long RETRY_PAUSE_MAX = 400 * MILLISECOND;
-    /** Work may clean up with its interrupt flag set. After this many calls, it more likely runs until a call fails. */
-    private static final int INTERRUPTED_CALLS_MAX = 1000;
 
     public final Log log = new Log(Daemons.named("tenure-log"));
     private final RepairingEventLoop eventLoop = new RepairingEventLoop();
@@ -56,9 +53,6 @@ public final class Loop implements Executor {
     private final Set<Supplier<CompletableFuture<?>>> closers = new LinkedHashSet<>();
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final CompletableFuture<Void> stopped = new CompletableFuture<>();
-    /** Counts the calls of interrupted threads. It is empty until the client closes. */
-    private final Map<Thread, Integer> interruptedCalls = new ConcurrentHashMap<>();
-    private volatile boolean isClosing;
 
     public Loop() {
         onRepair(this::failCalls);
@@ -104,7 +98,7 @@ public final class Loop implements Executor {
     private <T extends @Nullable Object> CompletableFuture<T> start(
             Function<CompletableFuture<Void>, CompletableFuture<T>> operation, Reply<T> reply) {
         replies.add(reply);
-        if (isClosed() || ignoresClose(Thread.currentThread())) {
+        if (isClosed()) {
             reply.outcome.completeExceptionally(closedError());
         }
         execute(() -> {
@@ -113,10 +107,6 @@ public final class Loop implements Executor {
             }
         });
         return reply;
-    }
-
-    private boolean ignoresClose(Thread caller) {
-        return isClosing && caller.isInterrupted() && interruptedCalls.merge(caller, 1, Integer::sum) > INTERRUPTED_CALLS_MAX;
     }
 
     /** Returns where code of the program runs. */
@@ -233,11 +223,6 @@ public final class Loop implements Executor {
     public Subscription onClose(Supplier<CompletableFuture<?>> closer) {
         closers.add(closer);
         return () -> closers.remove(closer);
-    }
-
-    /** Call this before the wait for running work. From now on, a thread that ignores its interrupt gets a limited number of calls. */
-    public void beginClose() {
-        isClosing = true;
     }
 
     public boolean isClosed() {
