@@ -4,6 +4,7 @@ import static io.tenure.support.Waiting.TIMEOUT;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
+import static java.lang.reflect.Proxy.newProxyInstance;
 import static java.time.Duration.ofMillis;
 import static java.util.Objects.requireNonNull;
 import static org.assertj.core.api.Assertions.assertThat;
@@ -12,7 +13,10 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.cache.Cache;
 import io.tenure.cache.CacheOptions;
+import io.tenure.internal.leases.RunningWork;
+import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Log;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.services.Check;
 import io.tenure.services.Health;
@@ -21,6 +25,7 @@ import io.tenure.services.InstanceList;
 import io.tenure.services.Service;
 import io.tenure.support.Jvm;
 import java.lang.reflect.Field;
+import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Method;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
@@ -51,6 +56,16 @@ class FullHeapTest extends ServerFixture {
         runInSmallHeap(GreedyTask.class);
     }
 
+    @Test
+    void aCallbackThatStartsInAFullHeapRuns() throws Exception {
+        runInSmallHeap(LateCallback.class);
+    }
+
+    @Test
+    void anInterruptNeedsNoMemory() throws Exception {
+        runInSmallHeap(LateInterrupt.class);
+    }
+
     private void runInSmallHeap(Class<?> main) throws Exception {
         ProcessBuilder command = Jvm.command(main, server.endpoint());
         command.command().add(1, "-Xmx24m");
@@ -64,6 +79,38 @@ class FullHeapTest extends ServerFixture {
             throw new OutOfMemoryError("too large");
         }));
         held.txn().put(name, "").commit();
+    }
+
+    /** The heap fills after the loop has handed a callback to its thread. */
+    static final class LateCallback {
+        private LateCallback() {}
+
+        /** It passes no hold: that needs a client, whose threads would free memory. */
+        public static void main(String[] arguments) {
+            RunningWork work = new RunningWork();
+            AtomicInteger calls = new AtomicInteger();
+            Runnable callback = calls::incrementAndGet;
+            Application.runInFullHeap(() -> work.runCallback(null, callback));
+            assertThat(calls).hasValue(1);
+        }
+    }
+
+    static final class LateInterrupt {
+        private LateInterrupt() {}
+
+        public static void main(String[] arguments) {
+            AtomicReference<Runnable> interrupt = new AtomicReference<>();
+            InvocationHandler lock = (proxy, method, values) -> {
+                if (method.getName().equals("onAtRisk")) {
+                    interrupt.set((Runnable) values[0]);
+                }
+                return null;
+            };
+            Class<?>[] types = {HeldLock.class};
+            AnnotatedWork.interruptAtRisk((HeldLock) newProxyInstance(HeldLock.class.getClassLoader(), types, lock));
+            Application.runInFullHeap(requireNonNull(interrupt.get()));
+            assertThat(Thread.interrupted()).isTrue();
+        }
     }
 
     /** The loop has no timers, so only the thread of the task notices the full heap. */
@@ -191,6 +238,14 @@ class FullHeapTest extends ServerFixture {
         /** Keeps the heap full for longer than the client's timers sleep. */
         private static void fillHeap() {
             takeAllMemory();
+            ballast = null;
+        }
+
+        private static void runInFullHeap(Runnable task) {
+            // The first use of a class needs memory.
+            Log.catching(() -> {});
+            takeAllMemory();
+            Log.catching(task);
             ballast = null;
         }
 

@@ -75,7 +75,11 @@ public final class RunningWork {
 
     /** Runs a callback of the program. If it closes the client, the work under this hold counts as the caller. */
     public void runCallback(Hold source, Runnable callback) {
-        CALLBACK_SOURCE.set(source);
+        try {
+            CALLBACK_SOURCE.set(source);
+        } catch (OutOfMemoryError e) {
+            // The callback must still run. If it closes the client, it may wait for the close timeout.
+        }
         try {
             callback.run();
         } finally {

@@ -38,9 +38,13 @@ final class Interrupter {
             if (isArmed) {
                 isArmed = false;
                 hasFired = true;
-                ownsFlag = !thread.isInterrupted() || pending.stream().anyMatch(other -> other.ownsFlag);
-                pending.add(this);
-                thread.interrupt();
+                try {
+                    ownsFlag = !thread.isInterrupted() || pending.stream().anyMatch(other -> other.ownsFlag);
+                    pending.add(this);
+                } finally {
+                    // The lines above fail in a full heap.
+                    thread.interrupt();
+                }
             }
         } finally {
             mutex.unlock();
