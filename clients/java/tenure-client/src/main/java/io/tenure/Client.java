@@ -43,7 +43,6 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
-import java.util.function.Predicate;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
@@ -302,8 +301,8 @@ final class Client implements Tenure, StopsWork {
     }
 
     @Override
-    public void stopWork(Predicate<Thread> mayFinish) {
-        core.work.stopEarly(closeTimeout, mayFinish);
+    public void stopWork() {
+        core.work.stopEarly(closeTimeout);
     }
 
     @Override

@@ -81,7 +81,7 @@ class RunningWorkTest extends ServerFixture {
         Tenure client = client(settings().closeTimeout(ofMillis(50)));
         HeldLock held = client.lock(name).acquire();
         Background.start(() -> held.coverWork(() -> {})).join();
-        ((StopsWork) client).stopWork(thread -> false);
+        ((StopsWork) client).stopWork();
         long start = System.nanoTime();
         client.close();
         assertThat(System.nanoTime() - start).isGreaterThanOrEqualTo(ofSeconds(1).toNanos());

@@ -2,20 +2,14 @@ package io.tenure.lock4j;
 
 import io.tenure.Tenure;
 import io.tenure.internal.runtime.StopsWork;
-import java.util.List;
-import java.util.Objects;
-import java.util.function.Predicate;
-import java.util.stream.Collectors;
 import java.util.stream.Stream;
-import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.context.event.ContextClosedEvent;
-import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
 
 /**
- * Stops annotated methods and leader loops when the application closes, and waits for them before Spring destroys any bean.
+ * When the application closes, stops leader loops, and waits for them and for annotated methods before Spring destroys any bean.
  *
  * <p>The starter has the same class, but needs Java 17.
  */
@@ -53,19 +47,7 @@ final class WorkStopper implements SmartLifecycle, ApplicationListener<ContextCl
 
     @Override
     public void stop() {
-        List<String> prefixes = existingBeans(ExecutorConfigurationSupport.class).filter(WorkStopper::letsTasksFinish)
-                .map(ExecutorConfigurationSupport::getThreadNamePrefix).collect(Collectors.toList());
-        Predicate<Thread> mayFinish = thread -> prefixes.stream().anyMatch(thread.getName()::startsWith);
-        existingBeans(Tenure.class).filter(StopsWork.class::isInstance).forEach(tenure -> ((StopsWork) tenure).stopWork(mayFinish));
-    }
-
-    private <T> Stream<T> existingBeans(Class<T> type) {
-        return Stream.of(context.getBeanNamesForType(type, false, false)).map(context.getBeanFactory()::getSingleton)
-                .filter(type::isInstance).map(type::cast);
-    }
-
-    /** The setting has no getter. */
-    private static boolean letsTasksFinish(ExecutorConfigurationSupport executor) {
-        return Objects.equals(new DirectFieldAccessor(executor).getPropertyValue("waitForTasksToCompleteOnShutdown"), true);
+        Stream.of(context.getBeanNamesForType(Tenure.class, false, false)).map(context.getBeanFactory()::getSingleton)
+                .filter(StopsWork.class::isInstance).map(StopsWork.class::cast).forEach(StopsWork::stopWork);
     }
 }

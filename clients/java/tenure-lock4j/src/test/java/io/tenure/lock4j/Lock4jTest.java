@@ -1,6 +1,7 @@
 package io.tenure.lock4j;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.baomidou.lock.LockInfo;
@@ -173,7 +174,7 @@ class Lock4jTest {
     }
 
     @Test
-    void aShutdownStopsAMethodBeforeItDestroysBeans() {
+    void aShutdownWaitsForAMethodBeforeItDestroysBeans() {
         List<String> events = new CopyOnWriteArrayList<>();
         application.withBean(DisposableBean.class, () -> () -> events.add("destroyed")).run(context -> {
             Orders orders = context.getBean(Orders.class);
@@ -181,7 +182,7 @@ class Lock4jTest {
             Executor newThread = task -> new Thread(task).start();
             CompletableFuture<Void> call = CompletableFuture.runAsync(() -> orders.pay(20, () -> {
                 started.countDown();
-                assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
+                assertThatCode(() -> Thread.sleep(500)).doesNotThrowAnyException();
                 orders.pay(20, () -> events.add("cleaned up"));
             }), newThread);
             started.await();

@@ -32,7 +32,7 @@ import java.util.Optional;
  * <p>A returned {@code Callable}, {@code WebAsyncTask} or {@code StreamingResponseBody} runs under the lock too. A handler of Spring MVC
  * keeps the lock in between. The task of another method acquires it again.
  *
- * <p>A shutdown interrupts the method, and waits for up to {@code tenure.close-timeout} before Spring destroys any bean.
+ * <p>A shutdown waits for the method for up to {@code tenure.close-timeout} before Spring destroys any bean, and interrupts it afterwards.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

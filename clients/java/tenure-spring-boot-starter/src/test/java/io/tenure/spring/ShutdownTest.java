@@ -2,6 +2,7 @@ package io.tenure.spring;
 
 import static io.tenure.spring.Applications.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.Election;
@@ -16,8 +17,11 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.DisposableBean;
@@ -82,7 +86,7 @@ class ShutdownTest {
     }
 
     @Test
-    void aShutdownStopsAMethodBeforeItDestroysBeans() {
+    void aShutdownWaitsForAMethodBeforeItDestroysBeans() {
         List<String> events = new CopyOnWriteArrayList<>();
         Applications.on(SERVER, Work.class).withBean(DisposableBean.class, () -> () -> events.add("destroyed")).run(context -> {
             Work work = context.getBean(Work.class);
@@ -90,7 +94,7 @@ class ShutdownTest {
             Executor newThread = task -> new Thread(task).start();
             CompletableFuture<Void> call = CompletableFuture.runAsync(() -> work.run(() -> {
                 started.countDown();
-                assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
+                assertThatCode(() -> Thread.sleep(500)).doesNotThrowAnyException();
                 work.run(() -> events.add("cleaned up"));
             }), newThread);
             started.await();
@@ -98,6 +102,47 @@ class ShutdownTest {
             call.get();
         });
         assertThat(events).containsExactly("cleaned up", "destroyed");
+    }
+
+    @Test
+    void aPoolOfTheApplicationCanFinishItsTasks() {
+        ExecutorService pool = Executors.newSingleThreadExecutor();
+        DisposableBean drain = () -> {
+            pool.shutdown();
+            pool.awaitTermination(1, TimeUnit.MINUTES);
+        };
+        Applications.on(SERVER, Work.class).withPropertyValues("tenure.close-timeout=500ms").withBean(DisposableBean.class, () -> drain)
+                .run(context -> {
+                    Work work = context.getBean(Work.class);
+                    CountDownLatch started = new CountDownLatch(1);
+                    Future<Boolean> running = pool.submit(() -> work.run(() -> {
+                        started.countDown();
+                        while (!pool.isShutdown()) {
+                            assertThatCode(() -> Thread.sleep(10)).doesNotThrowAnyException();
+                        }
+                    }));
+                    Future<Boolean> queued = pool.submit(() -> work.run(() -> {}));
+                    started.await();
+                    context.close();
+                    assertThat(List.of(running.get(), queued.get())).containsOnly(true);
+                });
+    }
+
+    @Test
+    void aMethodThatOutlastsTheBeansIsInterruptedAndCanCleanUp() {
+        Applications.on(SERVER, Work.class).withPropertyValues("tenure.close-timeout=5s").run(context -> {
+            Work work = context.getBean(Work.class);
+            CountDownLatch started = new CountDownLatch(1);
+            FutureTask<Boolean> call = new FutureTask<>(() -> work.run(() -> {
+                started.countDown();
+                assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
+                CurrentLock.get().txn().put("progress", "saved").commit();
+            }));
+            new Thread(call).start();
+            started.await();
+            context.close();
+            assertThat(call.get()).isTrue();
+        });
     }
 
     @Test

@@ -14,9 +14,7 @@ import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
 import java.util.function.LongSupplier;
-import java.util.function.Predicate;
 import java.util.stream.Collectors;
-import org.jspecify.annotations.Nullable;
 
 /**
  * The work that the library runs under locks: leader loops and annotated methods. A client that closes stops this work first, so that it
@@ -33,27 +31,25 @@ public final class RunningWork {
     /** When the wait for the work ends. It is 0 until the client closes. */
     private volatile long deadline;
     private volatile boolean hasTimedOut;
-    /** Is set while {@link #stopEarly} waits, and selects the threads that it does not stop. */
-    private @Nullable Predicate<Thread> mayFinish;
     private final AtomicInteger earlyStopCount = new AtomicInteger();
 
     /**
      * Registers work of the calling thread. While the client closes, only parts of running work may start.
      *
      * @param lease has the keys of the lock
+     * @param isLeader says that the work does not end by itself, so {@link #stopEarly} must stop it
      * @param stop tells the work to stop, and must not block
      */
-    public Subscription add(Hold lock, HeldLease lease, Runnable stop) {
-        Entry entry = new Entry(lock, lease, stop);
+    public Subscription add(Hold lock, HeldLease lease, boolean isLeader, Runnable stop) {
+        Entry entry = new Entry(lock, lease, isLeader, stop);
         Subscription removal = () -> remove(entry);
         mutex.lock();
         try {
-            boolean mustStop = isStopping() || (mayFinish != null && !mayFinish.test(entry.thread));
-            if ((isStopping() && Clock.now() >= deadline) || (mustStop && entries.stream().noneMatch(entry::isPartOf))) {
+            if (isStopping() && (Clock.now() >= deadline || entries.stream().noneMatch(entry::isPartOf))) {
                 throw Loop.closedError();
             }
             // A thread that has been told is cleaning up, and must not be interrupted again.
-            if (mustStop && entries.stream().noneMatch(other -> other.thread.equals(entry.thread))) {
+            if (isStopping() && entries.stream().noneMatch(other -> other.thread.equals(entry.thread))) {
                 entry.tellToStop();
             }
             entries.add(entry);
@@ -106,12 +102,14 @@ public final class RunningWork {
     public void stop(long timeout) {
         mutex.lock();
         try {
-            entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
-            changed.signalAll();
             if (!isStopping()) {
                 deadline = Clock.now() + timeout;
+                // Work that an early stop has told has had its time.
+                entries.forEach(entry -> entry.isAwaited |= !entry.wasTold);
                 entries.stream().filter(entry -> !entry.thread.equals(Thread.currentThread())).forEach(Entry::tellToStop);
             }
+            entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
+            changed.signalAll();
             awaitEnd(() -> deadline);
             deadline = Clock.now();
             for (Entry entry : entries) {
@@ -123,19 +121,17 @@ public final class RunningWork {
         }
     }
 
-    /** Like {@link #stop}, but new work may start afterwards. A later stop does not wait again for work that continues. */
-    public void stopEarly(long timeout, Predicate<Thread> mayFinish) {
+    /** Tells only leaders to stop, and waits for all work. New work may still start. */
+    public void stopEarly(long timeout) {
         long end = Clock.now() + timeout;
         mutex.lock();
         try {
-            this.mayFinish = mayFinish;
             earlyStopCount.incrementAndGet();
             entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
-            entries.stream().filter(entry -> entry.isAwaited && !mayFinish.test(entry.thread)).forEach(Entry::tellToStop);
+            entries.stream().filter(entry -> entry.isAwaited && entry.isLeader).forEach(Entry::tellToStop);
             awaitEnd(() -> end);
             entries.forEach(entry -> entry.isAwaited = false);
         } finally {
-            this.mayFinish = null;
             mutex.unlock();
         }
     }
@@ -176,13 +172,15 @@ public final class RunningWork {
         final Thread thread = Thread.currentThread();
         final Hold lock;
         final HeldLease lease;
+        final boolean isLeader;
         final Runnable stop;
         boolean isAwaited = true;
-        private boolean wasTold;
+        boolean wasTold;
 
-        Entry(Hold lock, HeldLease lease, Runnable stop) {
+        Entry(Hold lock, HeldLease lease, boolean isLeader, Runnable stop) {
             this.lock = lock;
             this.lease = lease;
+            this.isLeader = isLeader;
             this.stop = stop;
         }
 

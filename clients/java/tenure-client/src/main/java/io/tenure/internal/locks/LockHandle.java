@@ -2,6 +2,7 @@ package io.tenure.internal.locks;
 
 import io.tenure.ClosedException;
 import io.tenure.HeldLock;
+import io.tenure.Leadership;
 import io.tenure.Loss;
 import io.tenure.Metric;
 import io.tenure.Subscription;
@@ -109,7 +110,7 @@ class LockHandle extends Handle implements HeldLock {
     }
 
     private Subscription cover(Runnable stop, Runnable onEnd) {
-        Subscription work = acquisition.core.work.add(hold, acquisition.claim().owner, stop);
+        Subscription work = acquisition.core.work.add(hold, acquisition.claim().owner, this instanceof Leadership, stop);
         Subscription cover = new Subscription() {
             @Override
             public void close() {

@@ -79,10 +79,11 @@ public final class NamedElection implements Election {
         leadership.hold.onAtRisk(leadership.loop.interrupts(), interrupter::fire);
         leadership.hold.onLost(leadership.loop.interrupts(), loss -> interrupter.fire());
         try {
+            // In this order, a stop either finds the work, or the check sees the stop.
+            leadership.coverWork(interrupter::fire);
             if (leadership.isAtRisk() || !leadership.isHeld() || mustEnd.getAsBoolean()) {
                 return false;
             }
-            leadership.coverWork(interrupter::fire);
             work.run(leadership);
             return !wasStopped(leadership, interrupter, mustEnd);
         } catch (InterruptedException | RuntimeException e) {

@@ -1,14 +1,10 @@
 package io.tenure.internal.runtime;
 
-import java.util.function.Predicate;
-
 /** Lets the modules for Spring stop a client's work before they close it. The real client implements this, unlike mocks. */
 public interface StopsWork {
     /**
-     * Stops annotated methods and leader loops, and waits for them as {@code close} does. Afterwards, the client accepts new work again,
-     * for the destruction methods of beans.
-     *
-     * @param mayFinish selects the threads whose work is only awaited, and neither interrupted nor refused
+     * Stops leader loops, and waits for them and for annotated methods until the close timeout. It neither interrupts nor refuses those
+     * methods: their executor may let its tasks finish when Spring destroys it.
      */
-    void stopWork(Predicate<Thread> mayFinish);
+    void stopWork();
 }
