@@ -12,6 +12,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
@@ -26,6 +27,8 @@ import org.jspecify.annotations.Nullable;
 final class DeferredWork {
     private static final boolean HAS_MVC = LockedCall.isPresent("org.springframework.web.servlet.HandlerMapping")
             && LockedCall.isPresent("jakarta.servlet.ServletRequest");
+    /** This is well below the default timeouts of the lock and of a web request. */
+    private static final int SLOW_TASK_SECONDS = 5;
     /** Tasks that share an exclusive acquisition run one after another. */
     private static final Map<HeldLock, Lock> MUTEXES = Collections.synchronizedMap(new WeakHashMap<>());
 
@@ -94,9 +97,20 @@ final class DeferredWork {
         return runLocked(() -> {
             Subscription scope = TaskLock.enter(call.lock);
             try (scope) {
-                return task.run();
+                return runAndWarnIfSlow(task);
             }
         });
+    }
+
+    /** The task may wait for a thread that needs its lock. That thread cannot re-enter, because it looks like any other request. */
+    private <E extends Exception> @Nullable Object runAndWarnIfSlow(LockedCall.Work<E> task) throws E {
+        CompletableFuture<Void> timer = new CompletableFuture<>();
+        timer.completeOnTimeout(null, SLOW_TASK_SECONDS, TimeUnit.SECONDS).thenRun(() -> call.method.warnOfSlowTask(call.lock));
+        try {
+            return task.run();
+        } finally {
+            timer.cancel(false);
+        }
     }
 
     private <E extends Exception> @Nullable Object runLocked(LockedCall.Work<E> task) throws E, InterruptedException {

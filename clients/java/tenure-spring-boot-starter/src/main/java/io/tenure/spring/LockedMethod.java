@@ -42,7 +42,8 @@ final class LockedMethod {
     private final TenureLock annotation;
     private final List<NameTemplate> names;
     private final @Nullable Duration waitFor;
-    private final AtomicBoolean hasWarned = new AtomicBoolean();
+    private final AtomicBoolean hasWarnedOfUncoveredWork = new AtomicBoolean();
+    private final AtomicBoolean hasWarnedOfSlowTask = new AtomicBoolean();
 
     private LockedMethod(Method method, TenureLock annotation, Environment environment) {
         this.method = method;
@@ -164,9 +165,17 @@ final class LockedMethod {
     }
 
     void warnOfUncoveredWork(Object result) {
-        if (!hasWarned.getAndSet(true)) {
+        if (!hasWarnedOfUncoveredWork.getAndSet(true)) {
             LOG.warn("@TenureLock on " + ClassUtils.getQualifiedMethodName(method) + " does not cover the work of the returned "
                     + result.getClass().getName() + "; use the return type Callable, or CompletableFuture with untilComplete = true");
+        }
+    }
+
+    void warnOfSlowTask(ThreadLock lock) {
+        if (!hasWarnedOfSlowTask.getAndSet(true)) {
+            LOG.warn("the task that " + ClassUtils.getQualifiedMethodName(method) + " returned still holds " + lock
+                    + "; if it waits for another thread that needs this lock, do that work on the task's thread, "
+                    + "or move @TenureLock to a method that returns no task");
         }
     }
 

@@ -5,9 +5,13 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.springframework.test.web.servlet.request.MockMvcRequestBuilders.asyncDispatch;
 
+import ch.qos.logback.classic.Logger;
+import ch.qos.logback.classic.spi.ILoggingEvent;
+import ch.qos.logback.core.read.ListAppender;
 import io.tenure.DistributedLock;
 import io.tenure.HeldLock;
 import io.tenure.LockLostException;
+import io.tenure.LockTimeoutException;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import java.nio.charset.StandardCharsets;
@@ -15,11 +19,13 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
 import org.assertj.core.api.ThrowingConsumer;
 import org.junit.jupiter.api.Assertions;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
+import org.slf4j.LoggerFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.core.task.support.TaskExecutorAdapter;
 import org.springframework.http.ResponseEntity;
@@ -151,6 +157,24 @@ class DeferredWorkTest {
     @Test
     void aHolderCanWaitForItsTask() {
         run(stock -> assertThat(stock.locked(() -> List.of(stock.callable().call(), onNewThread(stock.callable())))).containsOnly("kept"));
+    }
+
+    @Test
+    void aTaskExcludesTheThreadThatItWaitsForAndWarns() {
+        Logger logger = (Logger) LoggerFactory.getLogger(LockedMethod.class);
+        ListAppender<ILoggingEvent> log = new ListAppender<>();
+        log.list = new CopyOnWriteArrayList<>();
+        log.start();
+        logger.addAppender(log);
+        try {
+            run(stock -> stock.later(() -> {
+                assertThatThrownBy(() -> onNewThread(() -> stock.locked(() -> "entered"))).hasCauseInstanceOf(LockTimeoutException.class);
+                eventually().until(() -> log.list.toString().contains("Stock.later returned still holds the lock"));
+                return null;
+            }).call());
+        } finally {
+            logger.detachAppender(log);
+        }
     }
 
     @Test

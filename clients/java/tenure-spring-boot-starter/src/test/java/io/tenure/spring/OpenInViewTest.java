@@ -39,6 +39,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.stream.LongStream;
 import java.util.stream.Stream;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
@@ -48,7 +49,9 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestFactory;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -431,6 +434,81 @@ class OpenInViewTest {
         assertThat(folders).allMatch(folder -> folder.size == 1);
         assertThat(List.of(root.size, cart.total)).containsExactly(1, 5);
         assertThat(statistics.getEntityLoadCount()).isLessThan(20);
+    }
+
+    /** Uses up the budget for full reloads. There are too many carts for any of them to count as shared. */
+    private void startLongLoop() {
+        sql.execute("""
+                insert into cart (id, total) select x, 0 from system_range(10, 20);
+                insert into line (id, amount, cart_id) select x, 0, 10 + mod(x, 10) from system_range(10, 1010)""");
+        entities.createQuery("from Line", Line.class).getResultList();
+        List.of(cart.tags, cart.steps, cart.counts).forEach(Hibernate::initialize);
+        for (int i = 0; i < 11; i++) {
+            locks.run(() -> {});
+        }
+    }
+
+    @TestFactory
+    Stream<DynamicTest> aLongLoopNeverOverwritesWhatItSkipped() {
+        startLongLoop();
+        Map<String, Runnable> changes = Map.of(
+                "update cart set total = total + 1", () -> cart.total++,
+                "update cart set city = 'Rome'", () -> cart.note = "mine",
+                "update cart set seen = '2020-01-01'", () -> cart.seen = cart.seen.plusSeconds(60),
+                "update cart_counts set counts = 1", () -> cart.counts.merge("a", 1, Integer::sum),
+                "update cart_steps set steps = 'theirs'", () -> cart.steps.add(0, "mine"),
+                "update cart_tags set tags = 'theirs'", () -> cart.tags = new HashSet<>(cart.tags),
+                "update line set amount = 1 where id = 10", () -> entities.remove(entities.find(Line.class, 10L)));
+        return changes.keySet().stream().sorted().map(theirs -> DynamicTest.dynamicTest(theirs, () -> {
+            entities.clear();
+            cart = entities.createQuery("from Line where id < 100 order by id", Line.class).getResultList().get(0).cart;
+            List.of(cart.tags, cart.steps, cart.counts).forEach(Hibernate::initialize);
+            sql.execute(theirs);
+            assertThatThrownBy(() -> commitUnderLock(changes.get(theirs)))
+                    .isInstanceOf(OptimisticLockingFailureException.class).hasMessageContaining("long loop");
+        }));
+    }
+
+    @Test
+    void aLongLoopWritesWhatItSkippedIfNothingIsLost() {
+        startLongLoop();
+        sql.execute("insert into cart_tags (cart_id, tags) values (1, 'theirs'); update cart_counts set counts = 5 where counts_key = 'b'");
+        for (int i = 0; i < 3; i++) {
+            commitUnderLock(() -> {
+                cart.total++;
+                cart.seen = Instant.ofEpochSecond(cart.total, 123_456_789);
+                cart.tags.add("tag" + cart.total);
+                cart.note = "step " + cart.total;
+                sql.update("update cart set note = ?", cart.note);
+                cart.steps.add("step");
+                cart.counts.merge("a", 1, Integer::sum);
+            });
+        }
+        assertThat(stored("tags", "cart_tags")).containsExactly("old", "tag1", "tag2", "tag3", "theirs");
+        assertThat(stored("counts_key, counts", "cart_counts")).containsExactly("a 3", "b 5");
+        commitUnderLock(() -> entities.remove(entities.find(Line.class, 10L)));
+    }
+
+    @Test
+    void aLongLoopChecksEachWriteOnce() {
+        startLongLoop();
+        var statistics = FACTORY.unwrap(SessionFactory.class).getStatistics();
+        statistics.clear();
+        transaction.executeWithoutResult(status -> LongStream.range(10, 40).forEach(id -> {
+            locks.step("no-such-id-" + (5000 + id), null);
+            entities.find(Line.class, id).amount++;
+            entities.createQuery("select count(*) from Account", Long.class).getSingleResult();
+        }));
+        assertThat(stored("sum(amount)", "line")).containsExactly("30");
+        assertThat(statistics.getEntityLoadCount()).isEqualTo(30);
+    }
+
+    @Test
+    void aLaterReloadDoesNotHideAChangeToAStaleValue() {
+        startLongLoop();
+        sql.execute("update cart set seen = '2020-01-01'");
+        locks.run(() -> cart.seen = cart.seen.plusSeconds(60));
+        assertThatThrownBy(() -> locks.step("any", cart)).isInstanceOf(OptimisticLockingFailureException.class);
     }
 
     @Test

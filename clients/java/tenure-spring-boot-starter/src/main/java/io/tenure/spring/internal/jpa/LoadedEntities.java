@@ -1,10 +1,6 @@
 package io.tenure.spring.internal.jpa;
 
-import java.sql.Connection;
-import java.sql.SQLException;
 import java.util.ArrayList;
-import java.util.Collection;
-import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -12,22 +8,15 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.hibernate.CacheMode;
-import org.hibernate.Filter;
-import org.hibernate.FlushMode;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
-import org.hibernate.SessionFactory;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
-import org.hibernate.internal.FilterImpl;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.resource.transaction.spi.TransactionStatus;
 import org.springframework.dao.OptimisticLockingFailureException;
-import org.springframework.orm.jpa.EntityManagerHolder;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 
 /**
@@ -46,9 +35,8 @@ public final class LoadedEntities {
 
     /** Throws an {@link OptimisticLockingFailureException} if a pending change would overwrite someone else's change. */
     public static void reload(List<String> lockNames, List<?> arguments) {
-        for (Object resource : List.copyOf(TransactionSynchronizationManager.getResourceMap().values())) {
-            if (resource instanceof EntityManagerHolder holder && holder.getEntityManager().isOpen()
-                    && holder.getEntityManager().getDelegate() instanceof SessionImplementor session && canReload(session)) {
+        for (SessionImplementor session : Sessions.ofThread()) {
+            if (canReload(session)) {
                 reload(session, lockNames, arguments);
             }
         }
@@ -57,6 +45,7 @@ public final class LoadedEntities {
     private static void reload(SessionImplementor session, List<String> lockNames, List<?> arguments) {
         PersistenceContext context = session.getPersistenceContextInternal();
         if (context.getNumberOfManagedEntities() == 0) {
+            SkippedEntities.recordFullReload(session);
             return;
         } else if (!IS_SUPPORTED) {
             warnOnce("@TenureLock cannot reload entities from before the lock, so updates can be lost; use Hibernate 6.4 or later");
@@ -67,7 +56,7 @@ public final class LoadedEntities {
         Map<EntityPersister, List<Object>> entities;
         if (isPartial) {
             warnOnce("@TenureLock is called in a loop with many loaded entities, so it reloads only those related to the call, such as "
-                    + lockNames + "; pass the entities or their IDs to the method, or clear the EntityManager after each step");
+                    + lockNames + "; loop over IDs, load entities under the lock, and flush and clear the EntityManager after each step");
             entities = reloadable(context, RelatedEntities.find(session, lockNames, arguments, budget.sharedEntities()));
         } else {
             entities = reloadable(context, Stream.of(context.reentrantSafeEntityEntries()).map(Map.Entry::getKey).toList());
@@ -75,7 +64,13 @@ public final class LoadedEntities {
         }
         if (!entities.isEmpty()) {
             Values values = new Values(session, isPartial);
-            apply(session, session.doReturningWork(connection -> compareWithDatabase(values, connection, entities)));
+            apply(session, Sessions.withTemporary(session, copies -> compareWithDatabase(values, copies, entities)));
+        }
+        if (isPartial) {
+            WriteCheck.install(session.getFactory());
+            SkippedEntities.recordPartialReload(session, entities.values());
+        } else {
+            SkippedEntities.recordFullReload(session);
         }
     }
 
@@ -123,58 +118,20 @@ public final class LoadedEntities {
         return entities;
     }
 
-    /** Uses the session's connection, which sees its uncommitted writes. Waiting for a second connection could exhaust the pool. */
-    private static List<EntityMerge> compareWithDatabase(
-            Values values, Connection connection, Map<EntityPersister, List<Object>> entities) throws SQLException {
-        SessionImplementor session = values.session();
-        boolean isAutoCommit = connection.getAutoCommit();
-        if (isAutoCommit) {
-            // PostgreSQL reads large objects only in a transaction.
-            connection.setAutoCommit(false);
-        }
-        try (Session copies = openTemporarySession(session, connection)) {
-            List<EntityMerge> merges = new ArrayList<>();
-            entities.forEach((persister, group) -> {
-                List<Object> ids = group.stream().map(entity -> session.getPersistenceContextInternal().getEntry(entity).getId())
-                        .map(id -> persister.getIdentifierType().deepCopy(id, session.getFactory())).toList();
-                Map<String, Object> hints = new HashMap<>();
-                if (values.isPartial()) {
-                    // Eager associations could load all entities of the loop again.
-                    hints.put("jakarta.persistence.fetchgraph", copies.createEntityGraph(persister.getMappedClass()));
-                } else {
-                    // This loads the copies in batches, so that `find` needs no query.
-                    copies.byMultipleIds(persister.getEntityName()).multiLoad(ids);
-                }
-                for (int i = 0; i < ids.size(); i++) {
-                    Object copy = Hibernate.unproxy(copies.find(persister.getMappedClass(), ids.get(i), hints));
-                    merges.add(new EntityMerge(values, group.get(i), (SessionImplementor) copies, copy));
-                }
-            });
-            return merges;
-        } finally {
-            if (isAutoCommit) {
-                connection.setAutoCommit(true);
+    private static List<EntityMerge> compareWithDatabase(Values values, Session copies, Map<EntityPersister, List<Object>> entities) {
+        PersistenceContext context = values.session().getPersistenceContextInternal();
+        List<EntityMerge> merges = new ArrayList<>();
+        entities.forEach((persister, group) -> {
+            if (!values.isPartial()) {
+                // This loads the copies in batches, so that `findCopy` needs no query.
+                List<Object> ids = group.stream().map(context::getEntry).map(Sessions::copyId).toList();
+                copies.byMultipleIds(persister.getEntityName()).multiLoad(ids);
             }
-        }
-    }
-
-    private static Session openTemporarySession(SessionImplementor session, Connection connection) {
-        SessionFactory factory = session.getFactory();
-        Session copies = factory.withOptions().connection(connection).tenantIdentifier(session.getTenantIdentifierValue())
-                .autoJoinTransactions(false).flushMode(FlushMode.MANUAL).openSession();
-        copies.setCacheMode(CacheMode.IGNORE);
-        Map<String, Filter> filters = session.getLoadQueryInfluencers().getEnabledFilters();
-        factory.getDefinedFilterNames().forEach(copies::disableFilter);
-        filters.forEach((name, original) -> {
-            Filter filter = copies.enableFilter(name);
-            ((FilterImpl) original).getParameters().forEach((parameter, value) -> {
-                if (value instanceof Collection<?> values) {
-                    filter.setParameterList(parameter, values);
-                } else {
-                    filter.setParameter(parameter, value);
-                }
-            });
+            for (Object entity : group) {
+                Object copy = Sessions.findCopy(copies, context.getEntry(entity), values.isPartial());
+                merges.add(new EntityMerge(values, entity, (SessionImplementor) copies, copy));
+            }
         });
-        return copies;
+        return merges;
     }
 }

@@ -17,6 +17,7 @@ import org.jspecify.annotations.Nullable;
 /**
  * Limits the rows that {@link LoadedEntities} reads for one Hibernate session. Otherwise, a loop that takes a lock for each of N loaded
  * entities would read N * N rows. When the budget is used up, a reload is <i>partial</i>: it reads only the {@link RelatedEntities}.
+ * {@link WriteCheck} protects the others.
  */
 final class ReloadBudget {
     /** Every call may reload this many entities, which is one for each name of the largest lock. */

@@ -10,6 +10,8 @@ import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.stream.IntStream;
 import org.hibernate.Hibernate;
+import org.hibernate.LockMode;
+import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.proxy.HibernateProxy;
@@ -75,6 +77,13 @@ record Values(SessionImplementor session, boolean isPartial) {
             return embedded.replacePropertyValues(deepCopy(type, value), mapParts(embedded, value, this::adopt), session);
         }
         return deepCopy(type, value);
+    }
+
+    /** Returns whether the open transaction has inserted or updated the row of a copy. */
+    boolean isWrittenByTransaction(Object copy) {
+        PersistenceContext context = session.getPersistenceContextInternal();
+        Object entity = context.getEntity(session.generateEntityKey(idOf(copy), persisterOf(copy)));
+        return entity != null && context.getEntry(entity).getLockMode() == LockMode.WRITE;
     }
 
     @Nullable Object deepCopy(Type type, @Nullable Object value) {
