@@ -59,11 +59,26 @@ func (h *hedgedCall) run(ctx context.Context) {
 		// A burst is not repeated while the member answers nothing.
 		if len(members) > 0 && (len(c.calls) < callsMax || h.answersOthers()) {
 			slices.SortFunc(members, func(a, b *member) int { return cmp.Compare(a.endpoint, b.endpoint) })
-			go h.repeat(members[round%len(members)])
+			go h.sendCopies(ctx, members[round%len(members)], h.elapsed() >= 2*delay)
 			round++
 		}
 	}
 }
+
+// sendCopies sends a pair if the request is overdue, unless that is costly. A proxy with round robin passes a pair to different members.
+// Single copies can fall in step with other calls, such as the probes of suspect, and all reach the silent member.
+func (h *hedgedCall) sendCopies(ctx context.Context, m *member, isOverdue bool) {
+	if isOverdue && h.sendTime() == 0 && !h.isInBurst() {
+		// The probes that have just started must not come between the two.
+		if !sleep(ctx, retryPause) {
+			return
+		}
+		go h.repeat(m)
+	}
+	h.repeat(m)
+}
+
+func (h *hedgedCall) isInBurst() bool { return len(h.first.client.calls) >= callsMax/2 }
 
 func (h *hedgedCall) elapsed() time.Duration { return time.Since(h.began) }
 
@@ -83,8 +98,7 @@ func (h *hedgedCall) isSlow() bool {
 
 // isQueued says whether the request probably waits behind others. Only a burst explains a long wait.
 func (h *hedgedCall) isQueued() bool {
-	isBurst := len(h.first.client.calls) >= callsMax/2
-	return h.elapsed() < h.hedgeDelayMax && (isBurst || h.elapsed()+h.hedgeDelay < repeatAfter) && h.answersOthers()
+	return h.elapsed() < h.hedgeDelayMax && (h.isInBurst() || h.elapsed()+h.hedgeDelay < repeatAfter) && h.answersOthers()
 }
 
 func (h *hedgedCall) answersOthers() bool {

@@ -229,6 +229,24 @@ func TestSilentCallsAreRepeatedAtTheSameEndpoint(t *testing.T) {
 	equal(t, must(client.Get(ctx, "k"))(t).Count, 1)
 }
 
+func TestCopiesDoNotFallInStepWithRoundRobin(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	for _, endpoints := range [][]string{c.endpoints, {c.endpoints[0], "http://" + c.proxy(0).address}} {
+		var sentAt sync.Map
+		client := c.connect(aroundCall(func(a attempt) error {
+			if !a.is("Grant") {
+				return a.send()
+			}
+			// During each pause, other calls take the turns of all members that work.
+			if last, has := sentAt.Swap(a.conn, time.Now()); !has || time.Since(last.(time.Time)) > 200*time.Millisecond {
+				return a.staySilent()
+			}
+			return a.send()
+		}, endpoints...), tenure.WithRequestTimeout(10*time.Second))
+		must(client.PutWithTTL(ctx, "k", "", time.Minute))(t)
+	}
+}
+
 func TestReplacedDataIsNoProofForCopiesWithSilentWatches(t *testing.T) {
 	identity := []string{"--initial-advertise-peer-urls", "http://127.0.0.1:1", "--initial-cluster", "n0=http://127.0.0.1:1"}
 	c, old, ctx := start(t, 1, identity...)

@@ -9,11 +9,13 @@ import static org.assertj.core.api.Assertions.assertThat;
 import io.tenure.services.InstanceList;
 import io.tenure.services.Service;
 import io.tenure.support.Proxy;
+import io.tenure.support.StreamFaults;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.regex.Pattern;
 import org.junit.jupiter.api.Test;
 
@@ -83,6 +85,25 @@ class SilentStreamTest extends StreamFixture {
         assertThat(tenure.get(name).version()).isOne();
         losesNext.set(true);
         tenure.lock(name).acquire(LONG).close();
+    }
+
+    @Test
+    void copiesDoNotFallInStepWithTheRoundRobinOfTwoProxies() {
+        other.put(name, "value");
+        try (Proxy second = Proxy.to(server.endpoint())) {
+            silenceAfterPauses(faults);
+            silenceAfterPauses(new StreamFaults(second));
+            try (Tenure client = settings().endpoints(proxy.endpoint(), second.endpoint()).build()) {
+                assertThat(client.get(name).version()).isOne();
+            }
+        }
+    }
+
+    /** During each pause, other calls take the turns of all members that work. */
+    private void silenceAfterPauses(StreamFaults balancer) {
+        long pauseNanos = 200_000_000;
+        AtomicLong sentAt = new AtomicLong(System.nanoTime() - pauseNanos);
+        balancer.silenceFrom(frame -> frame.contains(name) && System.nanoTime() - sentAt.getAndSet(System.nanoTime()) >= pauseNanos);
     }
 
     @Test

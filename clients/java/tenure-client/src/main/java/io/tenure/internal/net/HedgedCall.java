@@ -122,14 +122,15 @@ final class HedgedCall<T> {
             return;
         }
         // Unless later requests have overtaken this one, the member may only be slow.
-        long silenceMax = Math.max(timeouts.silenceMax(), (asked - startedAt) / 2) * (connection.answeredUpTo > asked ? 1 : 2);
+        boolean isOvertaken = connection.answeredUpTo > asked;
+        long silenceMax = Math.max(timeouts.silenceMax(), (asked - startedAt) / 2) * (isOvertaken ? 1 : 2);
         if (Clock.now() - asked >= silenceMax) {
             boolean isLate = Clock.now() - startedAt >= 2 * timeouts.silenceMax();
             askedAt.remove(member);
             // They may lead to the silent member too.
             connection.closeIdleStreams();
             ask(member, Loop.RETRY_PAUSE);
-            if (isLate && members.all.size() == 1 && !isInTransit()) {
+            if (isLate && (isOvertaken || members.all.size() == 1) && !isInTransit()) {
                 // With round robin, two attempts in a row reach different members, whatever other calls do.
                 ask(member, Loop.RETRY_PAUSE);
             }
