@@ -90,9 +90,11 @@ class Processes:
         return self._started[-1]
 
     def close(self) -> None:
-        """Kills all processes and prints the end of their output, which pytest shows if the test failed."""
+        """Kills all processes and prints their last warnings and lines, which pytest shows if the test failed."""
         for process in self._started:
             process.kill()
             for log in (process.stdout, process.stderr):
-                for line in log.read_text(errors="replace").splitlines()[-15:]:
+                lines = log.read_text(errors="replace").splitlines()
+                earlier_warnings = [line for line in lines[:-15] if "warn" in line.lower()]
+                for line in earlier_warnings[-15:] + lines[-15:]:
                     print(f"{log.name}: {line[:400]}")
