@@ -1,9 +1,11 @@
 """schemathesis generates requests from the agent's OpenAPI file, and none gets status 500 without a reason."""
 
+import json
 import socket
 from pathlib import Path
 
 import schemathesis_hook
+import yaml
 from websites import Website
 
 # The agent answers 501 for features of Consul that it lacks, and 503 above its limits. A check in the hook decides about 500.
@@ -29,11 +31,14 @@ def test_no_request_gets_status_500(processes, tenure):
     assert [name for _, name in socket.if_nameindex()] == ["lo"], "this test needs its own network; run it as root"
     (processes.directory / "schemathesis.toml").write_text(CONFIG)
     tenure.configure("shop", "log.level", "info")
+    # schemathesis adds links to the responses of a route. With YAML's aliases, they would also appear in other routes.
+    schema = processes.directory / "openapi.json"
+    schema.write_text(json.dumps(yaml.safe_load(tenure.agent.get("/api/v1/openapi.yaml").text)))
     schemathesis = processes.start(
         "schemathesis",
         "schemathesis",
         "run",
-        f"{tenure.agent.url}/api/v1/openapi.yaml",
+        str(schema),
         f"--url={tenure.agent.url}",
         "--checks=not_a_server_error,status_500_is_consuls",
         "--max-examples=50",
