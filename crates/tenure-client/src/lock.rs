@@ -102,7 +102,7 @@ pub enum LockError {
     /// [`Lock::upgrade`] was called on a permit of a semaphore.
     #[error("only a shared lock can be upgraded")]
     NotShared,
-    /// The work of [`LockRequest::run`] or of a leader loop asked for a lock that its own lock excludes, without a time limit.
+    /// The work of [`LockRequest::run`] has a shared lock, and asked for the exclusive one without a time limit.
     #[error(
         "the caller runs under this lock, and would wait for itself; make the outer lock exclusive, and use `reenter`"
     )]
@@ -209,8 +209,8 @@ impl LockRequest {
     /// It waits through outages as long as the session lasts. If its key is deleted, it queues again.
     pub async fn acquire(mut self) -> Result<Lock, LockError> {
         self.resolve_mode()?;
-        if self.wait.is_none() && scope::excludes(self.session.id(), &self.names, self.mode) {
-            return Err(LockError::Deadlock);
+        if self.wait.is_none() {
+            scope::check(self.session.id(), &self.names, self.mode)?;
         }
         let Some(wait) = self.wait else { return self.held_or_lost().await };
         time::timeout(wait, self.held_or_lost()).await.unwrap_or(Err(LockError::TimedOut(wait)))

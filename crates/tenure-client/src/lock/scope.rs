@@ -1,10 +1,10 @@
-//! Records under which locks the current future runs, so that `LockRequest::acquire` can fail instead of waiting for its own caller.
+//! Records under which locks the current future runs, so that `LockRequest::acquire` notices if it would wait for its own caller.
 //!
 //! Only work that the library runs has a known owner. A `Lock` that the program holds can move to another task, which may release it.
 
 use bytes::Bytes;
 
-use super::{claim::Claim, queue::Mode};
+use super::{LockError, claim::Claim, queue::Mode};
 use crate::lease::LeaseId;
 
 tokio::task_local! {
@@ -19,10 +19,17 @@ pub(super) fn under<F: Future>(claim: &Claim, work: F) -> impl Future<Output = F
     HELD.scope(held, work)
 }
 
-/// Whether the current future runs under a lock that excludes this request.
-pub(super) fn excludes(session: LeaseId, names: &[Bytes], asked: Mode) -> bool {
-    let conflicts = |(holder, name, mode): &(LeaseId, Bytes, Mode)| {
+/// Fails if the request upgrades a shared lock of the current future.
+///
+/// Other requests that such a lock excludes cannot succeed either. They only get a warning, because the caller may limit the wait itself.
+pub(super) fn check(session: LeaseId, names: &[Bytes], asked: Mode) -> Result<(), LockError> {
+    let conflicts = |(holder, name, mode): &&(LeaseId, Bytes, Mode)| {
         *holder == session && names.contains(name) && (*mode != asked || asked == Mode::Exclusive)
     };
-    HELD.try_with(|held| held.iter().any(conflicts)).unwrap_or(false)
+    match HELD.try_with(|held| held.iter().find(conflicts).cloned()) {
+        Ok(Some((_, _, Mode::Shared))) if asked == Mode::Exclusive => return Err(LockError::Deadlock),
+        Ok(Some((_, name, _))) => tracing::warn!(?name, "work waits for its own lock; use `reenter`"),
+        Ok(None) | Err(_) => {}
+    }
+    Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use tenure_client::{Lock, LockError, LockRequest};
 use tenure_testkit::{TestCluster, in_time, simulate};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{only_these_live, open, queued};
 
@@ -137,5 +137,16 @@ fn work_does_not_wait_for_its_own_lock() {
             drop(session.lock("b").acquire().await.unwrap());
         };
         in_time("it ends", session.lock("a").shared().run(work)).await.unwrap();
+    });
+}
+
+#[test]
+fn work_can_limit_the_wait_for_its_own_exclusive_lock() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let session = open(&cluster.patient_client("a")).await;
+        let work =
+            async |_: &Lock| timeout(Duration::from_secs(1), session.lock("a").acquire()).await.is_err();
+        assert!(session.lock("a").run(work).await.unwrap());
     });
 }
