@@ -21,6 +21,7 @@ const FILES: &[&str] = &[
     "tenure/log.proto",
     "tenure/peer.proto",
     "tenure/v1/clients.proto",
+    "tenure/v1/events.proto",
     "tenure/v1/leases.proto",
     "tenure/v1/transactions.proto",
     "tenure/v1/upgrades.proto",

@@ -9,6 +9,7 @@
 //! | follow changes of keys, or keep a copy of them | [`Client::watch`], [`Client::cache`] | yes |
 //! | keep a copy that is never out of date | [`CacheOptions::strict`] | no |
 //! | list leases, or follow their changes | [`Client::lease_pages`], [`Client::follow_leases`], [`Client::watch_leases`] | no |
+//! | find out which clients have died, or why a key is gone | [`Client::list_events`], [`Client::last_change`] | no |
 //!
 //! A session grants, renews and revokes its own lease. These methods grant leases for other uses. None of them renews the lease.
 //!
@@ -53,6 +54,7 @@ pub mod clients;
 mod clock;
 mod cluster;
 pub mod error;
+pub mod events;
 mod fallback;
 #[doc(hidden)]
 pub mod fuzzing;

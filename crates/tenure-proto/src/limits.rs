@@ -10,3 +10,6 @@ pub const TTL_MIN: Duration = Duration::from_millis(TTL_MS_MIN);
 
 /// The maximum length in bytes of a text in a request, such as the holder of a lease or the reason for revoking it.
 pub const TEXT_BYTES_MAX: usize = 256;
+
+/// How long `Events.List` can wait for the rest of a growing group, in addition to `wait_ms`.
+pub const EVENT_GROUP_WAIT_MAX: Duration = Duration::from_secs(3);

@@ -27,6 +27,7 @@ use crate::input::LeaseCursor;
 pub use crate::listed::Listed;
 use crate::membership::Membership;
 use crate::message::{self, Why};
+use crate::timeline::{LastChange, Slice};
 
 #[derive(Debug)]
 pub enum Effect {
@@ -185,6 +186,8 @@ pub enum Answer {
     Leases(Listed<LeaseId, Nanos>),
     LeaseTable(LeasePage),
     Queues(QueuePage),
+    Timeline(Box<Slice>),
+    LastChange(Box<LastChange>),
     LeaseChanges(LeaseChanges),
     /// Each with the number of its caches.
     CachePrefixes(Vec<(CachePrefix, usize)>),

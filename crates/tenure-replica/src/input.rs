@@ -14,6 +14,8 @@ use tenure_state::record::Record;
 use crate::ids::{Fetcher, StreamId, Ticket};
 use crate::membership::Membership;
 use crate::message;
+pub use crate::name_part::NamePart;
+use crate::timeline::{Filter, Scan};
 
 #[derive(Debug)]
 pub enum Input {
@@ -242,6 +244,15 @@ pub enum Read {
     LeaseTable(Box<LeaseQuery>),
     /// A page of the queues that have claims.
     Queues(Box<QueueQuery>),
+    /// The first slice of a scan of the timeline.
+    Timeline {
+        scan: Scan,
+        filter: Arc<Filter>,
+    },
+    /// When and why a key was last changed.
+    LastChange {
+        key: Bytes,
+    },
     /// The prefixes that allow strict caches, and that the user may read.
     CachePrefixes,
     /// Waits until leases change their state. Any member answers from its own state.
@@ -249,6 +260,8 @@ pub enum Read {
         cursor: LeaseCursor,
         /// The leases to wait for. If it is empty, all leases count.
         ids: Arc<BTreeSet<LeaseId>>,
+        /// It also counts as a change if a lease gets its first key with this prefix, which may be empty.
+        key_prefix: Option<Bytes>,
     },
     HashKv {
         revision: Revision,
@@ -350,29 +363,6 @@ pub struct LeaseQuery {
     pub limit: usize,
     /// Continues a read. See [`crate::effect::LeasePage::next`].
     pub after: Option<PageEnd>,
-}
-
-/// Text that a name must contain, in any letter case.
-#[derive(Clone, Debug, Default)]
-pub struct NamePart(String);
-
-impl NamePart {
-    pub fn new(text: &str) -> NamePart {
-        NamePart(text.to_lowercase())
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub fn is_in(&self, name: &[u8]) -> bool {
-        self.is_empty() || String::from_utf8_lossy(name).to_lowercase().contains(&self.0)
-    }
-
-    /// The cost of a search in a name of this length, in looks at keys.
-    pub(crate) fn looks(&self, name_len: usize) -> usize {
-        if self.is_empty() { 0 } else { 1 + name_len / 32 }
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -45,6 +45,7 @@ mod lookahead;
 pub mod membership;
 pub mod merge;
 pub mod message;
+mod name_part;
 mod old_versions;
 mod pauses;
 mod proposals;
@@ -56,6 +57,7 @@ mod slow_checkpoints;
 pub mod snapshot;
 pub mod space_limit;
 mod start;
+pub mod timeline;
 mod turn;
 mod values;
 pub mod wal;
@@ -81,6 +83,7 @@ use crate::cluster::leadership_transfer::LeadershipTransfer;
 use crate::cluster::liveness::Liveness;
 use crate::cluster::log_loss::LogLoss;
 use crate::cluster::membership_acks::MembershipAcks;
+use crate::cluster::outages::Outages;
 use crate::cluster::stalls::Stalls;
 use crate::commit::Commits;
 use crate::consensus::{Consensus, Role};
@@ -150,6 +153,7 @@ pub struct Replica {
 
     // Other members.
     liveness: Liveness,
+    outages: Outages,
     early_election: EarlyElection,
     transfer: LeadershipTransfer,
     stalls: Stalls,
@@ -212,6 +216,7 @@ impl Replica {
             checkpointed: applied,
             auth: None,
             liveness: Liveness::new(&config, now),
+            outages: Outages::new(&config),
             early_election: EarlyElection::new(&config),
             transfer: LeadershipTransfer::new(&config),
             stalls: Stalls::new(&config),
@@ -457,7 +462,7 @@ impl Replica {
         }
         self.forget_commit();
         for (to, message) in round.messages {
-            self.send(to, Message::Raft(message));
+            self.send(to, Message::Raft(self.outages.add_to_vote(now, message)));
         }
         for to in round.snapshots {
             self.send_snapshot(to);

@@ -5,6 +5,7 @@ pub(crate) mod auth;
 mod ended;
 mod fetches;
 mod holders;
+mod last_change;
 mod lease_state_index;
 mod list;
 mod long;
@@ -13,6 +14,7 @@ mod range;
 mod revision_times;
 mod search;
 mod table;
+mod timeline;
 mod txn;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,17 +23,17 @@ use std::sync::Arc;
 use tenure_state::State;
 use tenure_state::applied::Change;
 use tenure_state::bugs::{Bug, Bugs};
-use tenure_state::command::{Op, Range};
+use tenure_state::command::Op;
 use tenure_state::ids::{MemberId, Nanos, Revision};
-use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 
 use crate::consensus::Consensus;
-use crate::effect::{Answer, Failure, RangePage};
+use crate::effect::{Answer, Failure};
 use crate::ids::Ticket;
 use crate::input::Read;
 use crate::read::ended::EndedRead;
 use crate::read::fetches::Fetches;
+use crate::read::last_change::LastChangeRead;
 use crate::read::lease_state_index::LeaseStateIndex;
 use crate::read::list::{ListRead, cache_prefixes, time_to_live};
 use crate::read::long::LongRead;
@@ -39,6 +41,7 @@ use crate::read::queues::QueuesRead;
 use crate::read::range::RangeRead;
 pub(crate) use crate::read::revision_times::RevisionTimes;
 use crate::read::table::TableRead;
+use crate::read::timeline::TimelineRead;
 use crate::read::txn::TxnRead;
 
 /// A page is full at this many records or bytes.
@@ -408,7 +411,7 @@ impl Reads {
         }
         match read {
             Read::Range(range) => match state.resolve(range.revision) {
-                Ok(at) => match one(state, &range, at) {
+                Ok(at) => match range::one(state, &range, at) {
                     Some(page) => out(ticket, Ok(Answer::Page(page))),
                     None => self.start(ticket, LongRead::Range(RangeRead::new(range, at, now))),
                 },
@@ -438,6 +441,13 @@ impl Reads {
             }
             Read::Queues(query) => {
                 self.start(ticket, LongRead::Queues(Box::new(QueuesRead::new(*query, user, state))));
+            }
+            Read::Timeline { scan, filter } => {
+                self.start(ticket, LongRead::Timeline(TimelineRead { scan, filter, user }));
+            }
+            Read::LastChange { key } => {
+                let read = LastChangeRead::new(key, user, state, &self.revision_times, clock);
+                self.start(ticket, LongRead::LastChange(Box::new(read)));
             }
             Read::CachePrefixes => out(ticket, Ok(cache_prefixes(state, user.as_deref()))),
             Read::HashKv { revision } => {
@@ -584,13 +594,4 @@ fn newest_asked(read: &Read) -> Revision {
         _ => 0,
     };
     Revision(revision)
-}
-
-/// The answer to a read of a single key. Most reads are of this kind, so they do without the bookkeeping of long ones.
-fn one(state: &State, range: &Range, at: Revision) -> Option<RangePage> {
-    let KeyRange::One(key) = &range.range else { return None };
-    let record = state.get(key, at);
-    let count = i64::from(record.is_some());
-    let records = record.filter(|_| !range.count_only).into_iter().cloned().collect();
-    Some(RangePage { records, at, count: Some(count) })
 }

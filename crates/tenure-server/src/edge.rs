@@ -300,6 +300,7 @@ pub(crate) fn services(ctx: Context) -> Services {
         named(Gate::new(tenure::Transactions::server, ctx.clone())),
         checked!(tenure_proto::leases::caches_server::CachesServer<_>, tenure::Caches::new),
         checked!(tenure_proto::leases::clients_server::ClientsServer<_>, tenure::Clients::new),
+        checked!(tenure_proto::leases::events_server::EventsServer<_>, tenure::Events::new),
         checked!(tenure_proto::leases::upgrades_server::UpgradesServer<_>, tenure::Upgrades::new),
         checked!(pb::cluster_server::ClusterServer<_>, etcd::cluster::Cluster::new),
         checked!(

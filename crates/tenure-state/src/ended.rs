@@ -6,17 +6,18 @@ mod archive;
 mod size;
 mod sketch;
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 pub use self::archive::ARCHIVED_MAX;
+use self::archive::{EXPIRED, Part};
 pub(crate) use self::archive::{OVERRIDE_NAMES_BYTES_MAX, override_of};
 pub use self::size::{ARCHIVED_BYTES_MAX, KEPT_BYTES_MAX};
 pub use self::sketch::{Fact, Sketch};
-use crate::applied::{EndCause, EndedKey, EndedLease, LeaseRow};
+use crate::applied::{Dropped, EndCause, EndedKey, EndedLease, LeaseRow};
 use crate::claim::is_claim;
 use crate::fingerprint::{Mix, Sum, feed_terms};
 use crate::ids::{LeaseId, Nanos, Revision};
@@ -69,6 +70,12 @@ impl EndedLease {
         let is_cut =
             !self.terms.parent.is_none() || self.terms.lifetime_end(self.granted_at) <= self.deadline;
         (!is_cut).then(|| self.base.saturating_sub(self.terms.ttl).max(self.granted_at))
+    }
+
+    /// Whether it certainly had this key. A name that fills all the room for names may be the start of a longer one.
+    pub fn had_key(&self, key: &[u8]) -> bool {
+        ![NAMES_BYTES_MAX, OVERRIDE_NAMES_BYTES_MAX].contains(&key.len())
+            && self.keys.iter().any(|known| known.key == key)
     }
 
     /// Notes the names of its keys, as far as they are kept. `token_of` returns the fencing token of a claim.
@@ -171,12 +178,14 @@ impl Kept {
 pub(crate) struct EndedLeases {
     /// In the order of their numbers, without gaps.
     kept: VecDeque<Kept>,
-    /// Expired overrides that no longer fit into `kept`, in the same order.
-    archive: VecDeque<Kept>,
+    /// Expired leases that no longer fit into `kept`, by their numbers.
+    archive: BTreeMap<u64, Kept>,
+    parts: [Part; 2],
     /// The number of the last one.
     last: u64,
     kept_bytes: u64,
-    archive_bytes: u64,
+    /// The number of expired leases in `kept`, without overrides.
+    expired_count: usize,
     fingerprint: Sum,
 }
 
@@ -184,10 +193,11 @@ impl Default for EndedLeases {
     fn default() -> EndedLeases {
         EndedLeases {
             kept: VecDeque::new(),
-            archive: VecDeque::new(),
+            archive: BTreeMap::new(),
+            parts: Default::default(),
             last: FIRST_POSITION,
             kept_bytes: 0,
-            archive_bytes: 0,
+            expired_count: 0,
             fingerprint: Sum::default(),
         }
     }
@@ -202,6 +212,7 @@ impl EndedLeases {
         self.fingerprint.add(lease.fingerprint());
         self.kept.push_back(Kept::of(Arc::clone(&lease)));
         self.kept_bytes += lease.bytes();
+        self.expired_count += usize::from(lease.part() == Some(EXPIRED));
         if self.kept.len() > KEPT_MAX {
             self.drop_oldest();
         }
@@ -218,6 +229,7 @@ impl EndedLeases {
         let oldest = self.kept.pop_front().expect("the list exceeds a limit").lease;
         self.fingerprint.remove(oldest.fingerprint());
         self.kept_bytes -= oldest.bytes();
+        self.expired_count -= usize::from(oldest.part() == Some(EXPIRED));
         oldest.number
     }
 
@@ -242,16 +254,16 @@ impl EndedLeases {
 
     /// Panics if the list contradicts itself.
     pub fn assert_invariants(&self) {
-        for (list, bytes) in [(&self.kept, self.kept_bytes), (&self.archive, self.archive_bytes)] {
-            assert_eq!(list.iter().map(|kept| kept.lease.bytes()).sum::<u64>(), bytes);
-        }
+        assert_eq!(self.iter().map(|lease| lease.bytes()).sum::<u64>(), self.bytes());
+        assert_eq!(self.after(0).map(|lease| lease.bytes()).sum::<u64>(), self.kept_bytes);
+        assert_eq!(self.after(0).filter(|lease| lease.part() == Some(EXPIRED)).count(), self.expired_count);
         let mut fingerprint = Sum::default();
         for (Kept { id, sketch, lease }, later) in self.kept.iter().rev().zip(0..) {
             assert_eq!((*id, *sketch), (lease.terms.id, Sketch::of(lease)), "ended leases can be found");
             assert_eq!(lease.number, self.last - later, "ended leases are numbered in their order");
             fingerprint.add(lease.fingerprint());
         }
-        self.archive.iter().for_each(|archived| fingerprint.add(archived.lease.fingerprint()));
+        self.archive.values().for_each(|archived| fingerprint.add(archived.lease.fingerprint()));
         assert_eq!(fingerprint, self.fingerprint, "the fingerprint is that of the ended leases");
     }
 
@@ -261,21 +273,37 @@ impl EndedLeases {
 
     /// Oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<EndedLease>> {
-        self.archive.iter().chain(&self.kept).map(|kept| &kept.lease)
+        self.archive.values().chain(&self.kept).map(|kept| &kept.lease)
     }
 
     /// The leases before this number, newest first.
     pub fn before(&self, number: u64) -> impl Iterator<Item = &Kept> {
         let later = (self.last + 1).saturating_sub(number).min(self.kept.len() as u64);
-        let archived = self.archive.range(..self.archive.partition_point(|kept| kept.lease.number < number));
+        let archived = self.archive.range(..number).map(|(_, kept)| kept);
         archived.chain(self.kept.range(..self.kept.len() - later as usize)).rev()
     }
 
     /// The leases after this number. The oldest ones may be missing.
     pub fn after(&self, number: u64) -> impl Iterator<Item = &Arc<EndedLease>> {
+        self.listed_after(number).map(|kept| &kept.lease)
+    }
+
+    /// The same with the archive.
+    pub fn kept_after(&self, number: u64) -> impl Iterator<Item = &Kept> {
+        self.archive.range(number.saturating_add(1)..).map(|(_, kept)| kept).chain(self.listed_after(number))
+    }
+
+    /// The last lease that has left the list, with the date of the next one.
+    pub fn dropped(&self) -> Dropped {
+        let first =
+            self.kept.front().map(|kept| &kept.lease).filter(|first| first.number > FIRST_POSITION + 1);
+        first.map(|first| Dropped { number: first.number - 1, unix_ms: first.unix_ms }).unwrap_or_default()
+    }
+
+    fn listed_after(&self, number: u64) -> impl Iterator<Item = &Kept> {
         let first = self.last - self.kept.len() as u64;
         let skip = number.saturating_sub(first).min(self.kept.len() as u64);
-        self.kept.range(skip as usize..).map(|kept| &kept.lease)
+        self.kept.range(skip as usize..)
     }
 
     /// Whether all leases after this number are there.

@@ -7,6 +7,7 @@
 mod compaction;
 mod history;
 mod index;
+mod last_change;
 mod read;
 mod resident;
 mod tree;

@@ -22,26 +22,33 @@ pub(crate) struct Rules {
     pub(super) is_hedged: bool,
     /// With an ID, a write is retried and hedged. The other fields apply where IDs are not supported.
     pub(super) wants_id: bool,
+    /// How long the member may hold its response back. This extends the request timeout.
+    pub(super) wait_ms: u32,
 }
 
 impl From<Repeat> for Rules {
     fn from(repeat: Repeat) -> Rules {
-        Rules { repeat, is_hedged: repeat == Repeat::Harmless, wants_id: false }
+        Rules { repeat, is_hedged: repeat == Repeat::Harmless, wants_id: false, wait_ms: 0 }
     }
 }
 
 impl Rules {
     /// For a write whose caller tolerates that a copy is applied late.
     pub(crate) const HEDGED_WRITE: Rules =
-        Rules { repeat: Repeat::Idempotent, is_hedged: true, wants_id: false };
+        Rules { repeat: Repeat::Idempotent, is_hedged: true, wants_id: false, wait_ms: 0 };
     /// For a read that takes long on a healthy member.
-    pub(crate) const LONG_READ: Rules = Rules { repeat: Repeat::Harmless, is_hedged: false, wants_id: false };
+    pub(crate) const LONG_READ: Rules = Rules::long_poll(0);
     pub(crate) const WRITE_WITH_ID: Rules = Repeat::Never.with_id_if(true);
+
+    /// For a read that waits at the member until something happens.
+    pub(crate) const fn long_poll(wait_ms: u32) -> Rules {
+        Rules { repeat: Repeat::Harmless, is_hedged: false, wants_id: false, wait_ms }
+    }
 }
 
 impl Repeat {
     pub(crate) const fn with_id_if(self, wants_id: bool) -> Rules {
-        Rules { repeat: self, is_hedged: false, wants_id }
+        Rules { repeat: self, is_hedged: false, wants_id, wait_ms: 0 }
     }
 }
 

@@ -65,7 +65,7 @@ impl Client {
             client: self,
             rules,
             attempt,
-            until: Instant::now() + self.shared.options.request_timeout,
+            until: Instant::now() + self.timeout(rules),
             failovers_left: self.shared.endpoints.len() - 1,
             id: None,
             sent_count: 0,
@@ -78,6 +78,10 @@ impl Client {
             };
             result.map_err(|error| call.overall(error))
         })
+    }
+
+    fn timeout(&self, rules: Rules) -> Duration {
+        self.shared.options.request_timeout + Duration::from_millis(rules.wait_ms.into())
     }
 }
 
@@ -106,7 +110,7 @@ enum RoundError {
 impl Call<'_> {
     async fn run(&mut self) -> Result<(), ClientError> {
         let client = self.client;
-        let timeout = client.shared.options.request_timeout;
+        let timeout = client.timeout(self.rules);
         let mut pause = RETRY_PAUSE_MIN;
         let mut last: Option<ClientError> = None;
         loop {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tenure_state::State;
+use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 
 use crate::effect::{AuthAnswer, TokenInfo};
@@ -12,6 +13,7 @@ use crate::input::{AuthRead, Rank, Read};
 pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(), Refusal> {
     match read {
         Read::Range(range) => state.may_read(user, &range.range),
+        Read::LastChange { key } => state.may_read(user, &KeyRange::One(key.clone())),
         Read::Txn(txn) => state.may_execute(user, txn),
         // As on etcd, only the keys are secret.
         Read::TimeToLive { id, keys: true } => state.may_see(user, *id),
@@ -19,6 +21,7 @@ pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(
         | Read::Leases
         | Read::LeaseTable(_)
         | Read::Queues(_)
+        | Read::Timeline { .. }
         | Read::CachePrefixes
         | Read::LeaseChanges { .. } => state.may_connect(user),
         Read::HashKv { .. } | Read::Fingerprint => state.may_administer(user),

@@ -9,11 +9,13 @@ use tenure_state::refusal::Refusal;
 
 use super::PAGE;
 use super::ended::EndedRead;
+use super::last_change::LastChangeRead;
 use super::lease_state_index::LeaseStateIndex;
 use super::list::ListRead;
 use super::queues::QueuesRead;
 use super::range::RangeRead;
 use super::table::TableRead;
+use super::timeline::TimelineRead;
 use super::txn::TxnRead;
 use crate::effect::Answer;
 
@@ -28,6 +30,8 @@ pub(super) enum LongRead {
     Table(Box<TableRead>),
     Ended(Box<EndedRead>),
     Queues(Box<QueuesRead>),
+    Timeline(TimelineRead),
+    LastChange(Box<LastChangeRead>),
     Fingerprint,
 }
 
@@ -52,11 +56,15 @@ impl LongRead {
                 *looks = looks.saturating_sub(PAGE.records);
                 read.advance(state)
             }
-            LongRead::Ended(_) if state.is_changing_leases() => {
+            LongRead::Ended(_) | LongRead::Timeline(_) | LongRead::LastChange(_)
+                if state.is_changing_leases() =>
+            {
                 *looks = looks.saturating_sub(PAGE.records);
                 None
             }
             LongRead::Ended(read) => read.advance(state, looks).map(Answer::LeaseTable),
+            LongRead::Timeline(read) => Some(Answer::Timeline(Box::new(read.slice(state, looks)))),
+            LongRead::LastChange(read) => read.advance(state, looks).map(Answer::LastChange),
             // While an entry is partly applied, there is no fingerprint, and leases still exist whose keys may be gone.
             LongRead::Table(_) | LongRead::Queues(_) | LongRead::Fingerprint if state.is_in_entry() => {
                 *looks = looks.saturating_sub(PAGE.records);
@@ -78,6 +86,8 @@ impl LongRead {
             | LongRead::Table(_)
             | LongRead::Ended(_)
             | LongRead::Queues(_)
+            | LongRead::Timeline(_)
+            | LongRead::LastChange(_)
             | LongRead::Fingerprint => false,
         }
     }
@@ -92,6 +102,8 @@ impl LongRead {
             | LongRead::Table(_)
             | LongRead::Ended(_)
             | LongRead::Queues(_)
+            | LongRead::Timeline(_)
+            | LongRead::LastChange(_)
             | LongRead::Fingerprint => return false,
         };
         at < compacted && now < since + PIN_MAX
@@ -115,6 +127,8 @@ impl LongRead {
             | LongRead::HashKv(_)
             | LongRead::Ended(_)
             | LongRead::Queues(_)
+            | LongRead::Timeline(_)
+            | LongRead::LastChange(_)
             | LongRead::Fingerprint => {}
         }
     }

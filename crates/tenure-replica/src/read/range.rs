@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tenure_state::State;
 use tenure_state::command::Range;
 use tenure_state::ids::{Nanos, Revision};
+use tenure_state::key::KeyRange;
 use tenure_state::range;
 use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
@@ -86,4 +87,13 @@ impl RangeRead {
         let records = std::mem::take(&mut self.page);
         Ok(Some(RangePage { records, at: self.at, count: Some(self.count as i64) }))
     }
+}
+
+/// The answer to a read of a single key. Most reads are of this kind, so they do without the bookkeeping of long ones.
+pub(super) fn one(state: &State, range: &Range, at: Revision) -> Option<RangePage> {
+    let KeyRange::One(key) = &range.range else { return None };
+    let record = state.get(key, at);
+    let count = i64::from(record.is_some());
+    let records = record.filter(|_| !range.count_only).into_iter().cloned().collect();
+    Some(RangePage { records, at, count: Some(count) })
 }

@@ -96,6 +96,15 @@ impl RevisionTimes {
         let place = self.spans.partition_point(|span| span.last < revision);
         self.spans.get(place).map_or(UNKNOWN, |span| span.unix_ms)
     }
+
+    /// The nearest dates before and after a revision that has none. Each is 0 if it is unknown.
+    pub(super) fn around(&self, revision: Revision) -> (u64, u64) {
+        let (earlier, rest) = self.spans.split_at(self.spans.partition_point(|span| span.last < revision));
+        (
+            earlier.last().map_or(UNKNOWN, |span| span.unix_ms),
+            rest.get(1).map_or(UNKNOWN, |span| span.unix_ms),
+        )
+    }
 }
 
 #[cfg(test)]
@@ -115,6 +124,7 @@ mod tests {
         revision_times.note(Revision(7), 3000);
         let dates: Vec<_> = (1..=8).map(|revision| revision_times.unix_ms(Revision(revision))).collect();
         assert_eq!(dates, [0, 1000, 1000, 2000, 2000, 0, 3000, 0]);
+        assert_eq!([1, 6].map(|at| revision_times.around(Revision(at))), [(0, 1000), (2000, 3000)]);
     }
 
     #[test]

@@ -39,7 +39,7 @@ fn class(path: &str) -> Class {
         | (_, "LeaseKeepAlive" | "KeepAlive" | "Confirm" | "Status" | "MemberList") => Class::Vital,
         ("Auth", "Authenticate") => Class::Login,
         ("KV", "Range" | "RangeStream")
-        | ("Watch", _)
+        | ("Watch" | "Events", _)
         | ("Lease", "LeaseTimeToLive" | "LeaseLeases")
         | ("Maintenance", "Hash" | "HashKV")
         | ("Auth", "AuthStatus" | "UserGet" | "UserList" | "RoleGet" | "RoleList")
@@ -66,6 +66,7 @@ mod tests {
             ("/grpc.health.v1.Health/Watch", Class::Vital),
             ("/etcdserverpb.Auth/Authenticate", Class::Login),
             ("/etcdserverpb.Watch/Watch", Class::Read),
+            ("/tenure.v1.Events/List", Class::Read),
             ("/tenure.v1.Leases/Break", Class::Write),
             ("/v3lockpb.Lock/Unlock", Class::Write),
             ("/etcdserverpb.KV/Compact", Class::Admin),

@@ -1,6 +1,7 @@
 //! [`Handle`]: how services send requests to the replica and await the responses.
 
 mod auth;
+mod events;
 mod leases;
 mod renew;
 
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tenure_mailbox::Sender;
 use tenure_replica::effect::{
     Answer, Failure, Header, LeaseChanges, LeasePage, Listed, QueuePage, RangePage, Status, TimeToLive,
@@ -332,9 +334,10 @@ impl Handle {
         &self,
         cursor: LeaseCursor,
         ids: Arc<BTreeSet<LeaseId>>,
+        key_prefix: Option<Bytes>,
     ) -> Answered<LeaseChanges> {
         let response = only!(Answer::LeaseChanges(changes) => changes);
-        self.read(Read::LeaseChanges { cursor, ids }, Consistency::Serializable, response).await
+        self.read(Read::LeaseChanges { cursor, ids, key_prefix }, Consistency::Serializable, response).await
     }
 
     /// The hash of all keys at a revision, as etcd computes it.

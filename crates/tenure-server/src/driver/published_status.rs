@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use tenure_replica::Replica;
+use tenure_replica::timeline::Cursor;
 use tenure_state::command::RECEIPTS_FORMAT;
 use tenure_state::ids::Nanos;
 
@@ -14,6 +15,8 @@ pub(crate) struct PublishedStatus {
     lease_clock: AtomicU64,
     entry_format: AtomicU32,
     receipt_count: AtomicU64,
+    last_ended: AtomicU64,
+    last_event: AtomicU64,
     is_starting: AtomicBool,
     pub(crate) pressure: Pressure,
 }
@@ -23,6 +26,8 @@ impl PublishedStatus {
         self.lease_clock.store(replica.lease_clock().0, Ordering::Relaxed);
         self.entry_format.store(replica.state().format(), Ordering::Relaxed);
         self.receipt_count.store(replica.state().receipt_count(), Ordering::Relaxed);
+        self.last_ended.store(replica.state().last_ended(), Ordering::Relaxed);
+        self.last_event.store(replica.state().last_event(), Ordering::Relaxed);
         self.is_starting.store(replica.is_starting(), Ordering::Relaxed);
         self.pressure.measure(replica.state());
     }
@@ -36,6 +41,14 @@ impl PublishedStatus {
     #[cfg(test)]
     pub(crate) fn set_lease_clock(&self, now: Nanos) {
         self.lease_clock.store(now.0, Ordering::Relaxed);
+    }
+
+    /// After the newest event. The two numbers can be from different turns.
+    pub(crate) fn timeline_end(&self) -> Cursor {
+        Cursor {
+            ended: self.last_ended.load(Ordering::Relaxed),
+            event: self.last_event.load(Ordering::Relaxed),
+        }
     }
 
     /// See [`Replica::is_starting`].

@@ -4,6 +4,7 @@
 mod caches;
 mod claim_budget;
 mod clients;
+mod events;
 mod from_proto;
 pub(crate) mod fuzzed;
 mod keep_alive;
@@ -35,6 +36,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 pub(crate) use self::caches::Caches;
 use self::claim_budget::ClaimBudget;
 pub(crate) use self::clients::Clients;
+pub(crate) use self::events::Events;
 use self::from_proto::{Asked, Revocation};
 use self::old_client::OldClient;
 use self::to_proto::Describer;
@@ -142,7 +144,7 @@ impl Leases {
         let mut holders = BTreeMap::new();
         for (resource, refusal_count) in refusal_counts {
             let query = LeaseQuery { resource: resource.clone(), limit: 1, ..LeaseQuery::default() };
-            let first = read(&self.ctx, query).await?.pop();
+            let first = read(&self.ctx, query).await?.pop().map(without_first_key);
             // The first lease in the queue waits if the resource is held by a key without a lease.
             let waits = |lease: &pb::Lease| {
                 lease.claims.iter().any(|claim| claim.resource == resource && claim.ahead > 0)
@@ -215,7 +217,12 @@ async fn current(ctx: &Context, ids: Vec<LeaseId>) -> Result<ById, Status> {
         return Ok(ById::new());
     }
     let leases = read(ctx, LeaseQuery { limit: ids.len(), ids, ..LeaseQuery::default() }).await?;
-    Ok(leases.into_iter().map(|lease| (LeaseId(lease.id), lease)).collect())
+    Ok(leases.into_iter().map(|lease| (LeaseId(lease.id), without_first_key(lease))).collect())
+}
+
+/// For responses that cannot be split. With 10,000 keys, they could exceed the size that clients accept.
+fn without_first_key(lease: pb::Lease) -> pb::Lease {
+    pb::Lease { first_key: Bytes::new(), ..lease }
 }
 
 /// Reads leases as this member knows them now. Those with very many claims are brief.
@@ -230,7 +237,7 @@ async fn read(ctx: &Context, query: LeaseQuery) -> Result<Vec<pb::Lease>, Status
 
 /// Approximate memory for a page in a response.
 fn bytes_of(page: &LeasePage) -> usize {
-    let live = page.live.iter().flat_map(|lease| &lease.keys).map(Bytes::len);
+    let live = page.live.iter().flat_map(|lease| lease.keys.iter().chain([&lease.first_key])).map(Bytes::len);
     let ended = page.ended.iter().flat_map(|lease| &lease.keys).map(|key| key.key.len());
     let claims = page.live.iter().flat_map(|lease| &lease.claims).map(|claim| claim.resource.len());
     let terms =
@@ -313,6 +320,9 @@ impl leases_server::Leases for Leases {
         let work = pin!(async {
             let claim = from_proto::break_claim(request, self.ctx.limits.max_request_bytes)?;
             caller.subject().add(Access::Delete, queue_of(&claim.resource));
+            if let Some(notice) = claim.notice() {
+                caller.subject().add(Access::Put, KeyRange::One(notice.key));
+            }
             caller.subject().leases.push(claim.lease);
             let (header, broken) =
                 self.ctx.handle.break_claim(claim).await.map_err(|failure| self.failure(failure))?;

@@ -11,6 +11,7 @@ use tenure_state::auth::ROOT;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 
+use super::from_proto::within;
 use crate::calls::caller::Caller;
 use crate::calls::over_limit;
 use crate::edge::{Context, errors};
@@ -88,15 +89,6 @@ impl clients_server::Clients for Clients {
             Caller::of(request.extensions()).client().map(|client| name(client)).unwrap_or_default(),
         ))
     }
-}
-
-fn within(field: &str, value: u32, default: u32, max: u32) -> Result<u32, Status> {
-    if value > max {
-        return Err(Status::invalid_argument(format!(
-            "tenure: {field} is {value}; it must be at most {max}"
-        )));
-    }
-    Ok(if value == 0 { default } else { value })
 }
 
 /// Requests, limited requests, received bytes and sent bytes.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_proto::leases as pb;
 use tenure_proto::limits::{TEXT_BYTES_MAX, TTL_MS_MIN};
-use tenure_replica::input::{LeaseQuery, LeaseState, NamePart, PageEnd, QueuePlace, QueueQuery};
+use tenure_replica::input::{LeaseCursor, LeaseQuery, LeaseState, NamePart, PageEnd, QueuePlace, QueueQuery};
 use tenure_state::caches::{self, PREFIX_BYTES_MAX, is_valid_prefix};
 use tenure_state::command::{Break, Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
@@ -46,11 +46,19 @@ pub(super) struct Revocation {
     pub(super) release: Option<Vec<LeaseId>>,
 }
 
-fn invalid(message: String) -> Status {
+pub(super) fn invalid(message: String) -> Status {
     Status::new(Code::InvalidArgument, format!("tenure: {message}"))
 }
 
-fn check_count(count: usize, what: &str, max: usize) -> Result<(), Status> {
+/// Checks a number, and replaces 0 with the default.
+pub(super) fn within(field: &str, value: u32, default: u32, max: u32) -> Result<u32, Status> {
+    if value > max {
+        return Err(invalid(format!("{field} is {value}; it must be at most {max}")));
+    }
+    Ok(if value == 0 { default } else { value })
+}
+
+pub(super) fn check_count(count: usize, what: &str, max: usize) -> Result<(), Status> {
     if count > max {
         return Err(invalid(format!("{count} {what} in one request; the maximum is {max}")));
     }
@@ -363,10 +371,22 @@ fn invalid_page() -> Status {
     invalid("page must be the next_page of an earlier response".to_owned())
 }
 
-/// The IDs and the key prefix to watch, and the position to start after.
-pub(super) fn watch(request: pb::WatchRequest) -> Result<(Arc<BTreeSet<LeaseId>>, Bytes, u64), Status> {
-    let pb::WatchRequest { ids, key_prefix, after } = request;
-    Ok((Arc::new(lease_ids(ids)?.into_iter().collect()), key_prefix, after))
+/// The fields of [`tenure_replica::input::Read::LeaseChanges`].
+#[derive(Debug)]
+pub(super) struct Watched {
+    /// What the client has seen.
+    pub(super) cursor: LeaseCursor,
+    pub(super) ids: Arc<BTreeSet<LeaseId>>,
+    pub(super) key_prefix: Option<Bytes>,
+}
+
+pub(super) fn watch(request: pb::WatchRequest) -> Result<Watched, Status> {
+    let pb::WatchRequest { ids, key_prefix, after, first_keys } = request;
+    Ok(Watched {
+        cursor: LeaseCursor { change: None, ended: after },
+        ids: Arc::new(lease_ids(ids)?.into_iter().collect()),
+        key_prefix: Some(key_prefix).filter(|prefix| first_keys || !prefix.is_empty()),
+    })
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Builds the responses of `tenure.v1`.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use prost::encoding::message;
 use tenure_proto::leases as pb;
 use tenure_replica::effect::{Claim, Counters, LeaseInfo, LeasePage, LiveCounts, QueueInfo, QueuePage};
 use tenure_replica::input::{LeaseState, PAGE_BYTES_MAX, PageEnd, QueuePlace};
+use tenure_replica::timeline::SeenLease;
 use tenure_state::applied::{EndCause, EndedKey, EndedLease};
 use tenure_state::caches::{CACHES_MAX, CACHES_PER_PREFIX_MAX};
 use tenure_state::claim::{claim_key, resource_of};
@@ -47,6 +49,7 @@ pub(super) fn totals(counters: &Counters) -> pb::Totals {
         granted: counters.leases_granted,
         expired: counters.leases_expired,
         revoked: counters.leases_revoked,
+        renewed: counters.leases_renewed,
     }
 }
 
@@ -202,6 +205,16 @@ impl Describer {
             .collect()
     }
 
+    pub(super) fn seen(&self, SeenLease { lease, is_hidden }: &SeenLease) -> pb::Lease {
+        let lease = self.ended(lease);
+        if *is_hidden { hidden(lease) } else { lease }
+    }
+
+    /// The address that last renewed a lease through this member.
+    pub(super) fn renewed_from(&self, terms: &LeaseTerms) -> Option<IpAddr> {
+        self.renewers.of(renewed_as(terms)).map(|renewer| renewer.address.ip())
+    }
+
     fn live(&self, lease: &LeaseInfo) -> pb::Lease {
         let LeaseInfo {
             place: _,
@@ -212,6 +225,7 @@ impl Describer {
             is_waiting,
             cache_revision,
             key_count,
+            first_key,
             keys,
         } = lease;
         let state = state(lease.state(self.clock));
@@ -231,6 +245,7 @@ impl Describer {
             claims_omitted: *claims_omitted,
             key_count: u32::try_from(*key_count).unwrap_or(u32::MAX),
             keys: keys.clone(),
+            first_key: first_key.clone(),
             granted_at_unix_ms: self.date(row.granted_at),
             renewed_from: renewer.map(|renewer| renewer.address.to_string()).unwrap_or_default(),
             waiting: *is_waiting,
@@ -259,6 +274,7 @@ impl Describer {
         let new_leader = Some(*led_since).filter(|at| renewed_at.is_some_and(|renewed| *at >= renewed));
         let at_unix_ms = if lease.unix_ms > 0 { lease.unix_ms.cast_signed() } else { self.date(*ended_at) };
         let date = |at| at_unix_ms - before(at).cast_signed();
+        let first_key = keys.first().filter(|_| terms.details().holder.is_empty());
         let claim = |EndedKey { key, token }: &EndedKey| {
             let resource = resource_of(key, terms.id).filter(|_| *token > Revision::ZERO)?;
             Some(pb::Claim { resource, token: token.0, ahead: 0 })
@@ -268,6 +284,7 @@ impl Describer {
             claims: keys.iter().filter_map(claim).collect(),
             key_count: u32::try_from(*key_count).unwrap_or(u32::MAX),
             keys: keys.iter().map(|key| key.key.clone()).collect(),
+            first_key: first_key.map(|first| first.key.clone()).unwrap_or_default(),
             granted_at_unix_ms: date(*granted_at),
             broken: broken(terms, date),
             end: Some(pb::End {
@@ -366,6 +383,8 @@ fn hidden(lease: pb::Lease) -> pb::Lease {
         claims: lease.claims,
         claims_omitted: lease.claims_omitted,
         key_count: lease.key_count,
+        // An ended lease has none yet if it has a holder.
+        first_key: lease.end.as_ref().and(lease.keys.first().cloned()).unwrap_or(lease.first_key),
         keys: lease.keys,
         end: lease.end.map(end),
         holder_only: lease.holder_only,

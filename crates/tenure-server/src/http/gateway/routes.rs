@@ -65,7 +65,7 @@ const ETCD: [(&str, &str); 52] = [
 ];
 
 /// Paths below `/tenure/v1/`.
-const TENURE: [(&str, &str); 17] = [
+const TENURE: [(&str, &str); 19] = [
     ("leases/grant", "/tenure.v1.Leases/Grant"),
     ("leases/grantreserved", "/tenure.v1.Leases/GrantReserved"),
     ("leases/grantholderonly", "/tenure.v1.Leases/GrantHolderOnly"),
@@ -81,6 +81,8 @@ const TENURE: [(&str, &str); 17] = [
     ("caches/confirm", "/tenure.v1.Caches/Confirm"),
     ("clients/list", "/tenure.v1.Clients/List"),
     ("clients/identify", "/tenure.v1.Clients/Identify"),
+    ("events/list", "/tenure.v1.Events/List"),
+    ("events/lastchange", "/tenure.v1.Events/LastChange"),
     ("upgrades/status", "/tenure.v1.Upgrades/Status"),
     ("upgrades/finish", "/tenure.v1.Upgrades/Finish"),
 ];
