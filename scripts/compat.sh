@@ -102,12 +102,12 @@ export COMPAT_ETCDCTL="$tools/etcdctl" COMPAT_JAVA="$classpath" COMPAT_TENURE="$
 export TENURE_WAL_SEGMENT_BYTES=8388608 TENURE_BALLAST_BYTES=0
 
 # Tests of locks, elections and caches in Rust. Skipped are `run`, which tests commands of the `tenure` program, and `tenure_only`, which
-# always starts Tenure.
+# always starts Tenure. Other tests are included if their names end with `_on_any_server`.
 recipes() {
 	local etcd=() test=(nice cargo test --locked --package tenure --test program --) names
 	[ "$server" = tenure ] || etcd=("TENURE_TEST_ETCD=$binary")
 	names="$(cd "$root" && "${test[@]}" --list --skip run:: --skip tenure_only:: ${filter:+"$filter"} |
-		sed -n 's/^\(locks::.*\): test$/\1/p')" || return
+		sed -En 's/^(locks::.*|.*_on_any_server): test$/\1/p')" || return
 	[ -n "$names" ] || return 0
 	(cd "$root" && xargs env ${etcd[@]+"${etcd[@]}"} "${test[@]}" --test-threads "$1" --exact <<<"$names") |
 		sed -E 's/^test (.*) \.\.\. ok$/--- PASS: \1/; s/^test (.*) \.\.\. FAILED$/--- FAIL: \1/'

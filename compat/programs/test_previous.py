@@ -81,7 +81,13 @@ def helps(program: Path, *words: str) -> Iterator[tuple[str, str]]:
 def test_each_command_keeps_its_flags(old: Path, new: Path) -> None:
     def flags(program: Path) -> set[str]:
         pattern = re.compile(r"^ +(?:(-\w), )?(--[\w-]+)|\[alias(?:es)?: ([^]]+)]", re.MULTILINE)
-        return {f"{name} {flag}" for name, text in helps(program) for all in pattern.findall(text) for flag in all}
+        found = set()
+        for name, text in helps(program):
+            found |= {f"{name} {flag}" for all in pattern.findall(text) for flag in all}
+            # Global options are only named.
+            named = text.partition("describes the others:")[2].partition("\n\n")[0]
+            found |= {f"{name} {flag}" for flag in re.findall(r"--[\w-]+", named)}
+        return found
 
     assert not flags(old) - flags(new)
 

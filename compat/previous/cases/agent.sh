@@ -50,6 +50,7 @@ api DELETE /api/v1/config/shop/overrides/workers
 api GET /api/v1/config
 api GET '/api/v1/config/shop?consistent=true'
 api GET /api/v1/config/shop/history
+api GET /api/v1/config/shop/history/overrides # after 540c66fa
 api GET /api/v1/config/shop/expired # after e668221
 api GET '/v1/kv/config/shop/?recurse&consistent'
 api GET '/v1/kv/config/shop/?keys&consistent'
@@ -75,6 +76,7 @@ api DELETE "/api/v1/lock?name=locks/a&token=$(tenure lock ls -o json | jq '.[0].
 api GET '/api/v1/lock/history?name=locks/a'
 api DELETE /api/v1/leases/00000000000000a2 '{"reason":"replaced"}'
 api GET /api/v1/leases/00000000000000a2/explanation
+api GET '/api/v1/explanation?key=missing' # after 540c66fa
 api PUT '/api/v1/key?key=dir/a' 1
 api GET '/api/v1/key?key=dir/a'
 api GET '/api/v1/keys?prefix=dir&separator=/'
@@ -88,6 +90,7 @@ api GET '/api/v1/removed-instances?service=web' # after e668221
 api GET /api/v1/nodes # after e668221
 api GET /api/v1/caches # after e668221
 api GET /api/v1/consul-sessions # after e668221
+api GET /api/v1/events # after 540c66fa, shape
 api PUT /api/v1/cluster/leader '{"member":"n1"}'
 api GET /api/v1/cluster/backup '' --output backup
 server snapshot status backup -o json # shape

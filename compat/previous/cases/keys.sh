@@ -42,6 +42,8 @@ tenure lease watch --after 1 --count 1
 tenure lease revoke 0xa1 --reason 'machine replaced'
 tenure lease revoke 0xff # fails
 tenure lease explain 0xa1
+tenure explain k # after 540c66fa
+tenure events --lease 0xa1 # after 540c66fa
 tenure lease ls --ended --holder ann
 tenure get a --endpoints "127.0.0.1:$PORT0" --command-timeout 1s # fails
 tenure cache allow flags/ # after e668221

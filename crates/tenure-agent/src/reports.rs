@@ -8,13 +8,17 @@ pub mod clients;
 pub mod config;
 pub mod dates;
 mod error;
+pub mod events;
 pub mod explain;
 pub mod jobs;
 pub mod leases;
 pub mod locks;
 pub mod members;
+pub mod names;
+pub mod override_history;
 #[cfg(feature = "serve")]
 pub(crate) mod paged;
+pub mod problems;
 pub mod services;
 pub mod sessions;
 pub mod status;

@@ -48,13 +48,13 @@ mod key_poll;
 mod late;
 mod lease;
 mod listing;
+pub(crate) mod node;
 mod notation;
 mod outcome;
 mod plan;
 mod probe;
 mod reconcile;
 mod registration;
-#[cfg(feature = "serve")]
 mod removal;
 mod rounds;
 mod spec;
@@ -73,13 +73,21 @@ use tenure_client::{
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
+pub(crate) use self::{
+    check_state::CheckStatus,
+    listing::list as list_instances,
+    probe::Reach,
+    reconcile::{StageSink, Start},
+    registration::Handle,
+    removal::Removal,
+};
 #[cfg(feature = "serve")]
 pub(crate) use self::{
-    check_state::{CheckState, CheckStatus, unpack_checks},
+    check_state::{CheckState, unpack_checks},
     instance::NAME_BYTES_MAX,
     outcome::Outcome,
     registration::Outcomes,
-    removal::{Removal, Why},
+    removal::Why,
     spec::{Action, HttpRequest},
     stage_cell::{StageCell, StageQueue},
     state_start::{StateStart, state_starts},
@@ -97,15 +105,11 @@ use self::{
     spec::Schedule,
     value::Value,
 };
-pub(crate) use self::{
-    probe::Reach,
-    reconcile::{StageSink, Start},
-    registration::Handle,
-};
 
 pub use address::local_address;
 pub use changes::Change;
 pub use check::{Check, Kind, Target};
+pub(crate) use instance::INSTANCES;
 pub use instance::{Health, Instance, NameError, Record, State, check_name, endpoint};
 pub use listing::{Follower, key_ranges};
 pub use outcome::Level;

@@ -27,7 +27,7 @@ pub use config::{Expired, Forgotten, Overridden, Override, Published};
 pub use kv::{Delete, Event, Get, KeyValue, Put};
 pub use lease::{
     Broken, Claim, End, LEASE_STATES, Lease, LeaseChange, LeaseDetails, LeaseTree, Lock, LostChanges,
-    Revoked, lease_state, lease_state_of, seconds_left,
+    Revoked, first_key, lease_state, lease_state_of, seconds_left,
 };
 pub use service::{Instance, Service, ServiceChange, service_state};
 pub use session::{EndedSessions, SessionNamespace, WebSession};

@@ -10,10 +10,14 @@ mod compare;
 mod config;
 mod console;
 mod cron;
+mod events;
+mod explain;
+mod global_help;
 mod groups;
 mod kv;
 mod lease;
 mod lock;
+mod problems;
 mod service;
 mod session;
 mod top;
@@ -39,14 +43,19 @@ pub use cluster::{
 };
 pub use compare::{Compare, Ignored};
 pub use config::{
-    By, Config, ConfigDiff, ConfigExport, ConfigGet, ConfigHistory, ConfigImport, ConfigRm, ConfigRollback,
+    By, Config, ConfigDiff, ConfigEdit, ConfigExport, ConfigGet, ConfigHistory, ConfigImport, ConfigRm, ConfigRollback,
     ConfigSet, ConfigWatch, Which,
 };
 pub use console::Console;
 pub use cron::{Cron, CronLs, CronRun, Missed};
+pub use events::Events;
+pub use explain::Explain;
 pub use kv::{Compact, Del, Get, Keys, Order, Put, SortBy, Txn, Watch, Without};
-pub use lease::{Grant, KeepAlive, Lease, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Protection, Revoke};
+pub use lease::{
+    Grant, KeepAlive, Lease, LeaseExplain, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Protection, Revoke,
+};
 pub use lock::{Elect, Hold, Lock, LockBreak, LockRun};
+pub use problems::Problems;
 pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, ServiceWatch};
 pub use session::{Session, SessionCommand, SessionCreate, SessionEnd, session};
 pub use top::Top;
@@ -66,7 +75,7 @@ Examples:
   tenure watch -p services/
   tenure status --endpoints https://db-1:2379 --cacert ca.pem --cert client.pem --key client.key
 
-Exit codes: 0 success, 1 error, 2 wrong usage, 3 not found, 4 conflict, 5 comparison incomplete,
+Exit codes: 0 success, 1 error, 2 wrong usage, 3 not found, 4 conflict, 5 incomplete result,
             65 damaged data directory or backup, 69 cluster unavailable, 75 lease lost,
             78 server must not be restarted, 124 timeout"
 )]
@@ -95,7 +104,7 @@ impl Cli {
 fn with_grouped_help(error: clap::Error) -> clap::Error {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            groups::grouped(Cli::command()).try_get_matches().err().unwrap_or(error)
+            groups::grouped(global_help::shortened(Cli::command())).try_get_matches().err().unwrap_or(error)
         }
         _ => error,
     }
@@ -130,6 +139,7 @@ pub enum Command {
     #[command(subcommand)]
     Lock(Lock),
     Elect(Elect),
+    Explain(Explain),
     #[command(subcommand)]
     Cache(Cache),
     #[command(subcommand)]
@@ -143,7 +153,9 @@ pub enum Command {
     Snapshot(Snapshot),
     Compare(Box<Compare>),
     Status(Status),
+    Problems(Problems),
     Top(Top),
+    Events(Events),
     #[command(subcommand)]
     Member(Member),
     MoveLeader(MoveLeader),
@@ -210,6 +222,8 @@ Examples:
 pub struct Version {}
 
 /// Print a completion script for a shell
+///
+/// In Bash, Zsh and fish, it also completes the names of configuration sets, locks, services and jobs, if the cluster answers within 1 s.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -221,6 +235,9 @@ pub struct Completion {
     /// The shell to generate it for
     #[arg(value_enum)]
     pub shell: clap_complete::Shell,
+    /// For the scripts: print the names that complete this command line
+    #[arg(last = true, hide = true)]
+    pub typed: Vec<String>,
 }
 
 /// Write a manual page for each command

@@ -8,12 +8,15 @@ mod bench;
 mod cache;
 mod cert;
 mod compare;
+mod completion;
 mod config;
 mod console;
 mod convert;
 mod cron;
 mod defrag;
 mod endpoint;
+mod events;
+mod explain;
 mod import;
 mod inspect;
 mod kv;
@@ -21,6 +24,7 @@ mod lease;
 mod lock;
 mod manual;
 mod member;
+mod problems;
 mod program;
 mod recover;
 mod replay;
@@ -84,7 +88,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
         Command::Snapshot(Snapshot::Restore(args)) => return restore::restore(args, out),
         Command::Snapshot(Snapshot::Convert(args)) => return convert::convert(args, out),
         Command::Version(_) => return program::version(out),
-        Command::Completion(completion) => return program::completion(&completion, out),
+        Command::Completion(args) => return completion::completion(&args, out),
         Command::Manual(args) => return manual::write(&args.directory),
         Command::Cert(command) => return cert::cert(&command, out),
         Command::Auth(Auth::Recover(args)) => return recover::recover(&args, &cli.global, out),
@@ -109,12 +113,15 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             Command::Lease(lease) => lease::lease(&client, lease, out).await,
             Command::Lock(lock) => lock::lock(&client, lock, out).await,
             Command::Elect(elect) => lock::elect(&client, elect, out).await,
+            Command::Explain(args) => explain::explain(&client, args, out).await,
             Command::Cache(command) => cache::cache(&client, command, out).await,
             Command::Config(command) => config::config(&client, command, out).await,
             Command::Cron(command) => cron::cron(&client, command, out).await,
             Command::Session(command) => session::session(&client, command, out).await,
             Command::Service(service) => service::service(&client, service, out).await,
             Command::Status(_) => status::status(&client, out).await,
+            Command::Events(args) => while_read(events::events(&client, &args, out)).await,
+            Command::Problems(_) => problems::problems(&client, out).await,
             Command::Top(args) => while_read(top::top(&client, &args, out)).await,
             Command::Snapshot(Snapshot::Save(args)) => snapshot::save(&client, &args, out).await,
             Command::Snapshot(Snapshot::Rotate(args)) => rotate::rotate(&client, &args, out).await,

@@ -1,9 +1,26 @@
 //! Hints that are printed after an error. The server's messages must stay as they are, because etcd's clients match on them. So the advice
 //! is on a separate line.
 
-use tenure_client::{ClientError, Reason, error::last_missing_permission};
+use tenure_client::{ClientError, LeaseId, Reason, error::last_missing_permission};
 
-use crate::print;
+use crate::{
+    exit::{self, Failure},
+    print,
+};
+
+/// Prints an error with a hint that only its command can give. The result has the same exit code.
+pub fn print_with(error: &anyhow::Error, hint: &str) -> anyhow::Error {
+    print::error(error);
+    print::note(&format!("hint: {hint}"));
+    Failure::Silent(exit::code(error)).into()
+}
+
+/// The command that explains this key.
+pub fn explain_command(key: &[u8]) -> String {
+    let flag = if String::from_utf8_lossy(key).parse::<LeaseId>().is_ok() { "--as-key " } else { "" };
+    let separator = if key.starts_with(b"-") { "-- " } else { "" };
+    format!("tenure explain {flag}{separator}{}", print::quoted(key))
+}
 
 /// Prints a warning of a command that continues, with the hint about permissions if one is missing.
 pub fn warn(text: &str) {

@@ -4,6 +4,7 @@
 mod json;
 pub mod notes;
 pub mod progress;
+pub mod shell;
 
 use std::{
     env,
@@ -18,6 +19,7 @@ use serde::Serialize;
 use tenure_text::escape;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
+pub use shell::quoted;
 pub use tenure_text::{escape::shown, show::date};
 
 /// The output format.
@@ -84,6 +86,10 @@ impl Out {
 
     pub fn format(&self) -> Format {
         self.format
+    }
+
+    pub fn is_terminal(&self) -> bool {
+        self.terminal
     }
 
     pub fn line(&mut self, text: &str) -> io::Result<()> {

@@ -1,6 +1,9 @@
-//! Explains to an operator why a lease has ended, or when it will end. Start with [`explain()`].
+//! Explains to an operator why a lease has ended or when it will end ([`explain()`]), and what happened to a key ([`explain_key`]).
 
+mod all_members;
 mod cause;
+mod key;
+mod lateness;
 mod outlook;
 mod renewals;
 #[cfg(test)]
@@ -19,9 +22,11 @@ use tenure_text::{escape::shown, show};
 
 use super::ReportError;
 use crate::view::{self, Text};
+use lateness::Lateness;
 use renewals::{last_renewals, was_never_renewed};
 
 pub use cause::Cause;
+pub use key::{Fate, Gap, KeyExplanation, explain_key};
 pub use outlook::{Outlook, Place, Standing};
 pub use timeline::{Event, Holder, Moment};
 
@@ -64,6 +69,8 @@ pub enum Unknown {
     ForgottenConnection,
     /// The next holder of a resource cannot be read, usually because of a compaction.
     NextHolder { resource: Text, why: String },
+    /// The lease may have been late at other times than those in its timeline.
+    Lateness,
 }
 
 /// A lease with its holder: `lease 694d81b2a1c3f05e of billing@node-5`.
@@ -77,7 +84,11 @@ pub struct Name {
 
 /// Collects what the cluster knows about a lease. If the lease was not renewed, this asks all members.
 pub async fn explain(client: &Client, id: LeaseId) -> Result<Explanation, ReportError> {
-    let mut lease = find(client, id).await?.ok_or(ReportError::UnknownLease(id))?;
+    let lease = find(client, id).await?.ok_or(ReportError::UnknownLease(id))?;
+    Ok(explain_lease(client, lease).await?)
+}
+
+async fn explain_lease(client: &Client, mut lease: Lease) -> Result<Explanation, ClientError> {
     let mut above = first_to_end(client, &lease).await?;
     let first = above.as_mut().unwrap_or(&mut lease);
     let mut unknown = Vec::new();
@@ -93,16 +104,17 @@ pub async fn explain(client: &Client, id: LeaseId) -> Result<Explanation, Report
         }
     }
     unknown.extend(lease.hidden.then_some(Unknown::Hidden));
-    let mut then = Vec::new();
+    let Lateness { mut events, is_incomplete } = lateness::of(client, &lease).await?;
+    unknown.extend(is_incomplete.then_some(Unknown::Lateness));
     if let Some(end) = &lease.end {
         for claim in &lease.claims {
             match next_in_queue(client, claim, end.revision).await? {
-                Ok(event) => then.push(event),
+                Ok(event) => events.push((end.at_unix_ms, event)),
                 Err(why) => unknown.push(why),
             }
         }
     }
-    Ok(Explanation::new(lease, above.as_ref(), connection.as_ref(), then, unknown))
+    Ok(Explanation::new(lease, above.as_ref(), connection.as_ref(), events, unknown))
 }
 
 /// A lease, even if it has ended.
@@ -167,7 +179,7 @@ impl Explanation {
         lease: Lease,
         above: Option<&Lease>,
         connection: Option<&Connection>,
-        then: Vec<Event>,
+        other_events: Vec<(i64, Event)>,
         unknown: Vec<Unknown>,
     ) -> Explanation {
         let (predicate, cause, outlook) = if lease.end.is_some() {
@@ -193,7 +205,7 @@ impl Explanation {
             released_above: above.is_some_and(is_released),
             cause,
             outlook,
-            timeline: timeline::of(&lease, connection.filter(|_| above.is_none()), then),
+            timeline: timeline::of(&lease, connection.filter(|_| above.is_none()), other_events),
             unknown: unknown.iter().map(Unknown::to_string).collect(),
             unknown_details: unknown,
             lease: view::Lease::of(lease, true),
@@ -214,6 +226,9 @@ impl fmt::Display for Unknown {
                 f.write_str("whether the client was connected; no member remembers its connection")
             }
             Unknown::NextHolder { resource, why } => write!(f, "who held {resource} afterwards ({why})"),
+            Unknown::Lateness => {
+                f.write_str("whether it was late at other times; only recent events are shown")
+            }
         }
     }
 }

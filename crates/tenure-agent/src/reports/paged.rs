@@ -20,7 +20,7 @@ pub(crate) type Rows<T> = (Vec<T>, Bytes);
 #[derive(Serialize)]
 pub(crate) struct Queued {
     #[serde(flatten)]
-    lease: view::Lease,
+    pub(crate) lease: view::Lease,
     /// The claim, if the server has only etcd's API. Otherwise, `lease` has its claims.
     #[serde(skip_serializing_if = "Option::is_none")]
     claims: Option<[view::Claim; 1]>,

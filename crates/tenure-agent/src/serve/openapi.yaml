@@ -51,6 +51,7 @@ paths:
       responses: &object {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/Error"}}
   /metrics:
     get:
+      parameters: [{name: problems, in: query, schema: {type: boolean, default: true}, description: Check the cluster for problems.}]
       summary: Metrics for Prometheus
       x-needs: Read
       responses: {"200": {description: The metrics, content: {text/plain: {}}}, default: {$ref: "#/components/responses/Error"}}
@@ -431,7 +432,9 @@ paths:
     get:
       summary: All configuration sets, as in `tenure config ls`
       x-needs: Find
-      parameters: &search
+      parameters:
+        - {name: deleted, in: query, schema: {type: boolean},
+          description: "List the deleted sets instead, each with the `version` that a rollback restores it from."}
         - &prefix {name: prefix, in: query, schema: {type: string}, description: Only names with this prefix.}
         - &limit {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
         - &page {name: page, in: query, schema: {type: string}, description: The `Tenure-Next-Page` header of the previous page.}
@@ -453,6 +456,7 @@ paths:
           description: The items. In a stream, `null` means that the set does not exist.
           headers:
             ETag: {schema: {type: string}, description: Send this as `If-Match` when you change the set.}
+            Tenure-Keeps-Order: {schema: {type: boolean}, description: Present if the items are in a kept order instead of sorted.}
             Tenure-Age-Ms: {schema: {type: integer}, description: The age of the agent's copy in milliseconds.}
           content: {application/json: {schema: {type: object}}, text/event-stream: {}, text/plain: {}}
         default: {$ref: "#/components/responses/Error"}
@@ -468,10 +472,13 @@ paths:
         - &configNote {name: note, in: query, schema: {type: string, maxLength: 256}}
         - &bodyFormat {name: format, in: query, schema: *fileFormat, description: The format of the body. The default is JSON.}
         - &document {name: document, in: query, schema: {type: integer, minimum: 1}, description: Which document of a YAML file to read.}
+        - {name: keep_order, in: query, schema: {type: boolean},
+          description: "Keep the order of the body, or sort the items. By default, only a set that keeps its order does so again."}
         - {name: convert, in: query, schema: *fileFormat, description: "Publish nothing, and return the items of the body in this format."}
       requestBody: &items {required: true, content: {application/json: {schema: {type: object}, example: {workers: 4}}}}
       responses:
         "200": {description: "`set` and `version`, which is `null` if nothing has changed. With `convert`, the items.",
+          headers: {Tenure-Reordered: {schema: {type: boolean}, description: Present if the items are not in the order of the body.}},
           content: {application/json: {schema: {type: object}}, text/plain: {}}}
         default: {$ref: "#/components/responses/Error"}
     patch:
@@ -492,6 +499,14 @@ paths:
       x-needs: Find
       parameters: [{name: newest_first, in: query, schema: {type: boolean}}, *limit, *page]
       responses: *list
+  /api/v1/config/{app}/history/overrides:
+    parameters: *app
+    get:
+      summary: The last overrides with their values, oldest first, as in `tenure config history --overrides`
+      description: The fields are `overrides`, `has_older`, and the `gaps` of the timeline.
+      x-needs: Find
+      parameters: [{name: show_secrets, in: query, schema: {type: boolean}, description: Do not mask secrets.}, *limit]
+      responses: *object
   /api/v1/config/{app}/expired:
     parameters: *app
     get:
@@ -738,18 +753,52 @@ paths:
       summary: The numbers for an overview of the cluster. Without a quorum, the request fails with 503.
       description: >-
         Has the revision, leader, sizes and alarms. `leases` counts the live leases by state. `totals` counts the leases that were
-        granted, expired and revoked since the member `member_id` started. Both are null with etcd. `leases` is also null if
+        granted, renewed, expired and revoked in the whole cluster since the member `member_id` started.
+        Both are null with etcd. `leases` is also null if
         authentication is enabled and the agent's user lacks the role `root`.
+      x-needs: Read
+      responses: *object
+  /api/v1/problems:
+    get:
+      summary: What is wrong, as in `tenure problems`. It also answers without a quorum.
+      description: >-
+        `problems` has up to 100 of each kind, the worst first. Each has `kind`, `severity`, `name`, `text`, and the parameters of its kind.
+        `total` and `counts` include those that are not listed. `unchecked` says which areas could not be checked completely. All is well
+        only if both lists are empty. Callers share a report for 1 to 5 s, and the header `Tenure-Age-Ms` has its age.
       x-needs: Read
       responses: *object
   /api/v1/search:
     get:
       summary: Services, instances, sets, items and jobs whose names contain a text, in any letter case
       description: >-
+        Items are also found by their published values, except for secrets. Such a row has an excerpt in `value`.
         Instances are also found by their addresses and tags. Each of the five fields has `rows`, their `total`, and `unsearched`. That
         is null, or says why matches may be missing. Its `kind` is `denied`, `failed`, or `too_many` after 100,000 keys or 32 MiB.
       x-needs: Read
       parameters: [{name: q, in: query, required: true, schema: {type: string, minLength: 1, maxLength: 256}}, *limit]
+      responses: *object
+  /api/v1/events:
+    get:
+      summary: The timeline, as in `tenure events`. Secrets are masked. etcd does not support it.
+      description: >-
+        The response has `entries` with the newest first, `gaps`, `position`, `now_unix_ms`, and `next_page` unless it is the last page.
+        A stream sends the same object with the oldest entry first, and then one for each batch of new entries and gaps. The ID of
+        each message is its `position`. To resume at any agent, send it as `Last-Event-ID` or `after`. A stream refuses `until`,
+        `before` and `page`.
+      x-needs: Read
+      parameters:
+        - {name: since, in: query, schema: {type: string, example: 1h}, description: "An age, a date, or Unix time. The default zone is UTC."}
+        - {name: until, in: query, schema: {type: string, example: now}}
+        - {name: kind, in: query, schema: {type: string, example: "late,expired"},
+          description: "Comma-separated kinds, or `all`. The default is all but `released`."}
+        - {name: name, in: query, schema: {type: string, maxLength: 256}, description: "A part of a name, holder or key, in any letter case."}
+        - {name: lease, in: query, schema: *leaseId}
+        - {name: ungrouped, in: query, schema: {type: boolean},
+          description: "One entry for each lease. To list one group, also pass its `kind`, `after` and `before`."}
+        - {name: after, in: query, schema: {type: string}, description: Only events after this position.}
+        - {name: before, in: query, schema: {type: string}, description: Only events before this position.}
+        - {name: page, in: query, schema: {type: string}, description: "`next_page` of the previous response."}
+        - *limit
       responses: *object
   /api/v1/leases:
     get:
@@ -793,6 +842,16 @@ paths:
       summary: What happened to a lease, as in `tenure lease explain`
       x-needs: Read
       responses: *object
+  /api/v1/explanation:
+    get:
+      summary: What happened to a key, as in `tenure explain`
+      description: >-
+        `kind` is `exists`, `expired`, `revoked`, `deleted`, `lock_broken` or `unknown`, and `text` says it in English. `revision` and `at`
+        belong to the last change. `lease` is the explanation of the key's lease. `unknown` lists what the cluster cannot tell.
+        A key without a record also has the status 200.
+      x-needs: Read
+      parameters: [{name: key, in: query, required: true, schema: {type: string, minLength: 1}, description: "Any bytes, percent-encoded."}]
+      responses: *object
   /api/v1/locks:
     get:
       summary: The locks that are held, as in `tenure lock ls`, sorted by name. With etcd, the request fails with 501.
@@ -835,7 +894,7 @@ paths:
     get:
       summary: The scheduled jobs, as in `tenure cron ls`
       x-needs: Read
-      parameters: *search
+      parameters: &search [*prefix, *limit, *page]
       responses: *list
   /api/v1/jobs/{job}:
     get:

@@ -110,6 +110,7 @@ routes! {
     DELETE "/api/v1/config/{app}"                         Admin         api::config::delete;
     GET    "/api/v1/config/{app}/history"                 Find          api::config::history;
     GET    "/api/v1/config/{app}/expired"                 Find          api::config::expired;
+    GET    "/api/v1/config/{app}/history/overrides"       Find          api::config::override_history;
     POST   "/api/v1/config/{app}/rollback"                Admin         api::config::roll_back;
     GET    "/api/v1/config/{app}/overrides"               Find          api::config::overrides;
     PUT    "/api/v1/config/{app}/overrides"               Admin         api::config::put_override;
@@ -148,11 +149,14 @@ routes! {
     GET    "/api/v1/nodes"                                Read          api::nodes::list;
 
     GET    "/api/v1/summary"                              Read          api::summary::read;
+    GET    "/api/v1/problems"                             Read          api::problems::read;
     GET    "/api/v1/search"                               Read          api::search::find;
+    GET    "/api/v1/events"                               Read          api::events::list;
     GET    "/api/v1/leases"                               Read          api::leases::list;
     GET    "/api/v1/leases/{id}"                          Read          api::leases::read;
     DELETE "/api/v1/leases/{id}"                          Admin         api::leases::revoke;
     GET    "/api/v1/leases/{id}/explanation"              Read          api::leases::explain;
+    GET    "/api/v1/explanation"                          Read          api::keys::explain;
     GET    "/api/v1/locks"                                Read          api::locks::list;
     GET    "/api/v1/lock"                                 Read          api::locks::queue;
     DELETE "/api/v1/lock"                                 Admin         api::locks::take_away;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::names;
 
-pub(super) const INSTANCES: &str = "/services/";
+pub(crate) const INSTANCES: &str = "/services/";
 pub(super) const MAINTENANCE: &str = "/maintenance/";
 
 /// The largest size of the output of a check. The rest is cut off.

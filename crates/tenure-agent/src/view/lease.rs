@@ -25,6 +25,9 @@ pub struct Lease {
     /// `None` if they were not requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<Vec<Text>>,
+    /// Names a lease that has no holder: its lowest key, of which Tenure returns up to 256 bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_key: Option<Text>,
     /// `None` if the server knows only etcd's API.
     #[serde(flatten)]
     pub details: Option<LeaseDetails>,
@@ -172,6 +175,7 @@ impl Lease {
             // A watch does not return the names of the keys.
             keys: (with_keys && (lease.key_count == 0 || !lease.keys.is_empty()))
                 .then(|| lease.keys.iter().cloned().map(Text).collect()),
+            first_key: first_key(&lease),
             details: Some(lease.into()),
         }
     }
@@ -184,6 +188,7 @@ impl Lease {
             ttl: 0,
             left: -1,
             keys: with_keys.then(Vec::new),
+            first_key: None,
             details: None,
         }
     }
@@ -200,6 +205,7 @@ impl Lease {
             id: LeaseId(response.id).to_string(),
             ttl: response.granted_ttl,
             left: response.ttl,
+            first_key: response.keys.iter().min().cloned().map(Text),
             keys: with_keys.then(|| response.keys.into_iter().map(Text).collect()),
             details: None,
         }
@@ -273,6 +279,12 @@ pub fn lease_state(lease: &leases::Lease) -> &'static str {
     LEASE_STATES.iter().find(|(_, state)| *state == lease.state()).map_or("unknown", |(name, _)| name)
 }
 
+/// The key that names a lease without a holder. Older servers return it only among all keys.
+pub fn first_key(lease: &leases::Lease) -> Option<Text> {
+    let key = if lease.first_key.is_empty() { lease.keys.first()? } else { &lease.first_key };
+    lease.holder.is_empty().then(|| Text(key.clone()))
+}
+
 /// The state with this name.
 pub fn lease_state_of(name: &str) -> Option<State> {
     LEASE_STATES.iter().find(|(known, _)| *known == name).map(|(_, state)| *state)
@@ -327,12 +339,15 @@ pub struct LeaseChange {
     pub position: u64,
     #[serde(flatten)]
     pub lease: Lease,
+    /// When the lease ended, or else when the watch reported it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
 }
 
 impl LeaseChange {
     /// Describes the new state of a lease at this position of a watch on leases.
     pub fn new(position: u64, lease: leases::Lease) -> LeaseChange {
-        LeaseChange { position, lease: Lease::of(lease, true) }
+        LeaseChange { position, lease: Lease::of(lease, true), at: None }
     }
 }
 

@@ -4,10 +4,13 @@ use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Server", &["dev", "serve", "agent", "console"]),
-    ("Lease and lock", &["lease", "lock", "elect"]),
+    ("Lease and lock", &["lease", "lock", "elect", "explain", "events"]),
     ("Application", &["service", "config", "cron", "session", "cache"]),
     ("Key", &["put", "get", "del", "txn", "watch", "compact"]),
-    ("Cluster", &["status", "top", "member", "move-leader", "upgrade", "endpoint", "alarm", "defrag"]),
+    (
+        "Cluster",
+        &["status", "problems", "top", "member", "move-leader", "upgrade", "endpoint", "alarm", "defrag"],
+    ),
     ("Backup and migration", &["snapshot", "check", "export", "import", "compare"]),
     ("Security", &["auth", "user", "role", "cert"]),
     ("Other", &["bench", "version", "completion", "manual"]),

@@ -128,7 +128,8 @@ pub struct Grant {
 /// List the leases: who holds them, what for, and how much time is left
 ///
 /// Leases that end soon come first. With --watch, or if there are more than 10,000, leases are sorted by ID. With --on, they are in the
-/// order of the queue. With --ended, the last one to end comes first. If a lease has no holder, the address that renews it is shown.
+/// order of the queue. With --ended, the last one to end comes first. If a lease has no holder, the address that renews it is shown,
+/// and the column KEY has its first key.
 ///
 /// A lease is pending if it does not hold the resource that it was granted for. A lease that joins a queue later, such as that of `lock
 /// run`, stays active while it waits. The column WAITING shows both.
@@ -195,7 +196,7 @@ pub struct LeaseTree {
 /// all members.
 ///
 /// The name of a lock stands for the lease of its newest holder, even if the lock is free now. `lock history` lists the earlier ones. If a
-/// name is also the ID of a known lease, it means that lease.
+/// name is also the ID of a known lease, it means that lease. Any other name is a key, as for `tenure explain`.
 ///
 /// With -o json, each event, the `cause` of an ended lease and the `outlook` of a live one have a `kind` and parameters, so programs need
 /// not parse the sentences.
@@ -204,11 +205,15 @@ pub struct LeaseTree {
 Examples:
   tenure lease explain 2d8257079fa1bc0c
   tenure lease explain locks/nightly
+  tenure lease explain workers/a
   tenure lease ls --ended -o name | head -1 | xargs tenure lease explain")]
 pub struct LeaseExplain {
-    /// 16 hex digits, or 0x and hex digits, or a decimal number, or the key of a claim, or the name of a lock
-    #[arg(allow_negative_numbers = true, value_name = "ID|LOCK", value_parser = resource())]
+    /// 16 hex digits, or 0x and hex digits, or a decimal number, or the key of a claim, or the name of a lock, or a key
+    #[arg(allow_negative_numbers = true, value_name = "ID|LOCK|KEY", value_parser = resource())]
     pub lease: OsString,
+    /// Take the argument for a key, even if it looks like a lease ID or is a lock
+    #[arg(long)]
+    pub as_key: bool,
 }
 
 /// Print leases when they are granted, get their resource, are late, or end
@@ -237,6 +242,9 @@ pub struct LeaseWatch {
     /// Exit after this many changes. Current states do not count
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
+    /// Begin each line with its time, as on a terminal
+    #[arg(long)]
+    pub times: bool,
 }
 
 /// Renew leases until this command ends or the leases are lost

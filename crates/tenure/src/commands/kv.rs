@@ -19,7 +19,7 @@ use crate::{
     cli,
     duration::{rounded_up, show},
     exit::Failure,
-    input,
+    hint, input,
     print::{self, Format, Out, shown},
     view,
 };
@@ -146,9 +146,17 @@ pub async fn get(client: &Client, args: cli::Get, out: &mut Out) -> Result<()> {
         }
         Format::Json | Format::Yaml => out.document(&view::Get::of(response, keys_only))?,
     }
-    let text = format!("key {} not found{hint}", shown(&bytes(name)));
+    let key = bytes(name);
+    let text = format!("key {} not found{hint}", shown(&key));
     if missing && !count_only {
-        return Err(Failure::NotFound(text).into());
+        let error = Failure::NotFound(text).into();
+        if !hint.is_empty() {
+            return Err(error);
+        }
+        let advice = format!("if it existed, `{}` shows what happened", hint::explain_command(&key));
+        // The document comes before the error. A closed pipe does not change the exit code.
+        let _ = out.flush();
+        return Err(hint::print_with(&error, &advice));
     }
     if missing && !hint.is_empty() {
         print::note(&text);

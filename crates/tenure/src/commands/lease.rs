@@ -17,7 +17,7 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::Result;
 use tenure_client::{Client, LeaseId, leases::Lease as LeaseRow};
 
-use super::{bytes, while_read};
+use super::while_read;
 use crate::{
     cli::Lease,
     exit::Failure,
@@ -32,7 +32,7 @@ pub async fn lease(client: &Client, command: Lease, out: &mut Out) -> Result<()>
         Lease::Ls(args) => ls::ls(client, args, out).await,
         Lease::Get(args) => get::get(client, &args, out).await,
         Lease::Tree(args) => tree::tree(client, &args, out).await,
-        Lease::Explain(args) => explain::explain(client, &bytes(args.lease).into(), out).await,
+        Lease::Explain(args) => explain::explain(client, args, out).await,
         Lease::Watch(args) => while_read(watch::watch(client, args, out)).await,
         Lease::KeepAlive(args) => keep_alive::keep_alive(client, &args, out).await,
         Lease::Revoke(args) => revoke::revoke(client, args, out).await,

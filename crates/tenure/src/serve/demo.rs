@@ -6,6 +6,7 @@ mod config;
 mod keys;
 mod program;
 mod services;
+mod tills;
 mod visitors;
 mod workers;
 
@@ -28,6 +29,7 @@ impl Demo {
         let mut programs = Programs::new(endpoints);
         services::start(&mut programs)?;
         workers::start(&mut programs)?;
+        tills::start(&mut programs)?;
         visitors::start(&mut programs)?;
         programs.start("config", config::run)?;
         programs.start("keys", keys::run)?;

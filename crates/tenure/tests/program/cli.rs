@@ -323,6 +323,16 @@ fn an_archive_contains_the_program_licences_and_protos() {
 }
 
 #[test]
+fn only_the_main_help_describes_the_global_options() {
+    assert!(done(tenure(&["--help"])).contains("TENURE_CACERT"));
+    for arguments in [&["lease", "revoke", "--help"][..], &["help", "get"], &["session", "end", "-h"]] {
+        let help = done(tenure(arguments));
+        assert!(help.contains("--cacert,") && !help.contains("TENURE_CACERT"), "{help}");
+        assert!(help.contains("-o, --output") && help.contains("\nExamples:\n"), "{help}");
+    }
+}
+
+#[test]
 fn the_help_groups_the_commands() {
     for arguments in [&["--help"][..], &["-h"], &["help"], &[]] {
         let (_, out, said) = crate::harness::run(tenure(arguments));

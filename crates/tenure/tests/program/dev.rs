@@ -129,6 +129,9 @@ fn the_demo_runs_a_shop_in_which_things_go_wrong() {
     dev.shows("get shop/assets/pixel.gif --value-only", "GIF89a");
     dev.shows("get -p shop/carts/", "shop/carts/");
     dev.shows("cron ls", "inventory@node-");
+    dev.shows("lease ls", "shop/tills/till-1");
+    dev.shows("lease ls --ended", "shop/tills/till-4");
+    dev.shows("explain shop/tills/till-4", "because its lease expired");
 
     // On a busy machine, a lease can also expire before its first renewal.
     dev.until("lease ls --ended --holder indexer@node-3 -o name", |ids| {

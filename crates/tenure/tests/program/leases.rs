@@ -4,6 +4,7 @@ mod ends;
 mod follower;
 mod grace;
 mod holder_only;
+mod keys;
 mod live;
 mod old_servers;
 mod renewals;

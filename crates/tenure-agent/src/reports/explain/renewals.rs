@@ -6,9 +6,8 @@ use tenure_client::{
     Client, ClientError,
     leases::{Connection, End, ListRequest},
 };
-use tokio::task::JoinSet;
 
-use super::Unknown;
+use super::{Unknown, all_members};
 use crate::reports::members::{NO_KNOWN_ENDPOINT, name, why};
 
 /// What members remember of the last attempts to renew a lease.
@@ -24,15 +23,11 @@ pub struct LastRenewals {
 pub async fn last_renewals(client: &Client, id: i64) -> Result<LastRenewals, ClientError> {
     let list = client.member_list(false).await?;
     let cluster_id = list.header.unwrap_or_default().cluster_id;
-    let known = list.members.iter().flat_map(|member| &member.client_ur_ls).map(String::as_str);
-    let endpoints: BTreeSet<&str> = known.chain(client.endpoints()).collect();
-    let mut asked = JoinSet::new();
-    for endpoint in endpoints {
-        let Ok(member) = client.with_endpoints([endpoint]) else { continue };
-        let request = ListRequest { ids: vec![id], ended: true, limit: 1, ..ListRequest::default() };
-        let endpoint = endpoint.to_owned();
-        asked.spawn(async move { (endpoint, member.list_leases(request).await) });
-    }
+    let mut asked = all_members::ask(client, &list.members, |member| async move {
+        member
+            .list_leases(ListRequest { ids: vec![id], ended: true, limit: 1, ..ListRequest::default() })
+            .await
+    });
     let mut connections = Vec::new();
     let mut refused = String::new();
     let mut answered = BTreeSet::new();

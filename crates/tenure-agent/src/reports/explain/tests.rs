@@ -130,7 +130,7 @@ fn a_living_lease_says_what_will_happen() {
 fn the_timeline_is_in_the_order_of_time() {
     let lease = with(ended(Cause::NotRenewed), |end| end.new_leader_ms_before = 8000);
     let connection = Connection { address: "10.0.3.9:4711".to_owned(), closed_ms_before: 9000 };
-    let then = vec![Event::BecameFree { resource: Text("locks/a".into()) }];
+    let then = vec![(AT, Event::BecameFree { resource: Text("locks/a".into()) })];
     let lines: Vec<_> = timeline::of(&lease, Some(&connection), then)
         .into_iter()
         .map(|Moment { at, event, .. }| format!("{} {event}", &at[11..]))
@@ -151,7 +151,7 @@ fn json_has_the_kind_and_the_parameters_of_each_text() {
     let parent = with(ended(Cause::NotRenewed), |end| end.new_leader_ms_before = 8000);
     let child = Lease { parent: parent.id, id: 7, ..ended(Cause::ParentEnded) };
     let to = Holder::Lease(Name::of(&Lease { id: 9, ..Lease::default() }));
-    let then = vec![Event::Passed { resource: Text("a\n".into()), to }];
+    let then = vec![(AT, Event::Passed { resource: Text("a\n".into()), to })];
     let explanation = Explanation::new(child, Some(&parent), None, then, vec![Unknown::ForgottenConnection]);
     let json = serde_json::to_value(explanation).expect("plain data");
     let cause = json!({

@@ -7,7 +7,10 @@ use tenure_client::{
     LeaseId,
     leases::{Broken, Connection, Lease},
 };
-use tenure_text::{escape::shown, show::date};
+use tenure_text::{
+    escape::shown,
+    show::{date, rough},
+};
 
 use super::{Name, renewals::was_never_renewed, time};
 use crate::view::{Text, lease_state};
@@ -49,6 +52,10 @@ pub enum Event {
     StillHeld { resource: Text, by: Holder },
     /// A lock was taken from the lease. `by` is a user.
     Broken { resource: Text, by: Option<String>, reason: Option<String> },
+    /// The TTL ran out, and the grace period began.
+    BecameLate,
+    /// A renewal arrived after the lease had been late for this time.
+    Recovered { late_ms: u64 },
 }
 
 impl Event {
@@ -72,8 +79,8 @@ pub enum Holder {
     Key(Text),
 }
 
-/// `then` is what happened at the end of the lease to the resources that it claimed.
-pub fn of(lease: &Lease, connection: Option<&Connection>, then: Vec<Event>) -> Vec<Moment> {
+/// `others` are the events that the record of the lease lacks, with their dates.
+pub fn of(lease: &Lease, connection: Option<&Connection>, others: Vec<(i64, Event)>) -> Vec<Moment> {
     let Lease { ttl_ms, grace_ms, lifetime_ms, key_count, .. } = *lease;
     let parent = (lease.parent != 0).then(|| LeaseId(lease.parent).to_string());
     let mut events =
@@ -97,8 +104,8 @@ pub fn of(lease: &Lease, connection: Option<&Connection>, then: Vec<Event>) -> V
             None => {}
         }
         add(0, Event::Ended { state: lease_state(lease), key_count });
-        then.into_iter().for_each(|event| add(0, event));
     }
+    events.extend(others);
     // Events at the same time stay in their order.
     events.sort_by_key(|(at, _)| *at);
     let is_released = lease.end.as_ref().is_some_and(|end| end.released);
@@ -130,6 +137,8 @@ impl fmt::Display for Event {
                 Ok(())
             }
             Event::LastRenewal => f.write_str("renewed for the last time"),
+            Event::BecameLate => f.write_str("became late, because it was not renewed within its TTL"),
+            Event::Recovered { late_ms } => write!(f, "renewed after being late for {}", rough(*late_ms)),
             Event::NewLeader => f.write_str("a new leader took over"),
             Event::ConnectionClosed { address } => {
                 write!(f, "the client's connection from {address} was closed")

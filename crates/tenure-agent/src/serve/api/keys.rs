@@ -1,5 +1,5 @@
-//! The HTTP routes that list, read, write and delete keys. A key can contain any bytes, so it is a query parameter and not part of the
-//! path. Its `ETag` is its revision.
+//! The HTTP routes that list, read, write, delete and explain keys. A key can contain any bytes, so it is a query parameter and not part
+//! of the path. Its `ETag` is its revision.
 
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -8,6 +8,7 @@ use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, etcdserver
 
 use super::{expected_revision, secrets::Secrets, with_tag};
 use crate::{
+    reports::explain::explain_key,
     serve::{
         http::{
             call::{BODY_BYTES_MAX, Call, Response, json},
@@ -164,6 +165,14 @@ async fn swap(call: &Call, key: &Bytes, revision: i64, change: impl Into<Request
         ));
     }
     Ok(response.header.into())
+}
+
+pub(in crate::serve) async fn explain(call: Call) -> Result<Response> {
+    let mut explanation = explain_key(&call.agent.client, &key(&call)?).await?;
+    if let Some(of_lease) = &mut explanation.lease {
+        Secrets::of(&call).hide_keys(&mut of_lease.lease);
+    }
+    Ok(json(&explanation))
 }
 
 fn key(call: &Call) -> Result<Bytes> {

@@ -53,9 +53,14 @@ pub(in crate::serve) async fn queue(call: Call) -> Result<Response> {
     let Paging { limit, start } = Paging::of(&call.query)?;
     let from = Place::from_bytes(&start)
         .ok_or_else(|| invalid_parameter("page", "use the header Tenure-Next-Page of a response"))?;
+    let secrets = Secrets::of(&call);
     live::respond(&call, move |agent| {
         let name = name.clone();
-        async move { Ok(Page::from(paged::queue(&agent.client, &name, from, limit).await?)) }
+        async move {
+            let mut page = Page::from(paged::queue(&agent.client, &name, from, limit).await?);
+            page.rows.iter_mut().for_each(|queued| secrets.hide_keys(&mut queued.lease));
+            Ok(page)
+        }
     })
     .await
 }

@@ -1,5 +1,6 @@
 //! Hides the keys of web sessions and of Consul's KV store and sessions from the read token, in all routes that show keys.
 
+use bytes::Bytes;
 use tenure_client::KeyRange;
 
 use crate::{
@@ -18,17 +19,25 @@ pub(super) struct Secrets {
 }
 
 impl Secrets {
+    /// For responses that all tokens share.
+    pub(super) const HIDDEN: Secrets = Secrets { are_hidden: true };
+
     pub(super) fn of(call: &Call) -> Secrets {
         Secrets { are_hidden: !call.caller.may(Need::Admin) }
     }
 
+    fn hidden(self) -> impl Iterator<Item = &'static str> {
+        PREFIXES.into_iter().chain([CONSUL_PREFIX]).filter(move |_| self.are_hidden)
+    }
+
+    /// The prefixes of the hidden keys, for requests in which the server hides them.
+    pub(super) fn prefixes(self) -> Vec<Bytes> {
+        self.hidden().map(Bytes::from).collect()
+    }
+
     /// If the key is hidden: all hidden keys around it.
     pub(super) fn around(self, key: &[u8]) -> Option<KeyRange> {
-        PREFIXES
-            .into_iter()
-            .chain([CONSUL_PREFIX])
-            .find(|prefix| self.are_hidden && key.starts_with(prefix.as_bytes()))
-            .map(KeyRange::prefix)
+        self.hidden().find(|prefix| key.starts_with(prefix.as_bytes())).map(KeyRange::prefix)
     }
 
     /// Refuses a hidden key, or a search for such keys.
@@ -47,6 +56,7 @@ impl Secrets {
     }
 
     pub(super) fn hide_keys(self, lease: &mut view::Lease) {
+        lease.first_key.take_if(|key| self.around(&key.0).is_some());
         if let Some(keys) = &mut lease.keys {
             keys.retain(|key| self.around(&key.0).is_none());
         }

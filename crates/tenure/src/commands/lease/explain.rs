@@ -1,59 +1,75 @@
-//! `tenure lease explain`: describes the state of a lease, or why it has ended.
+//! `tenure lease explain`: decides whether its argument is a lease, a lock or a key, in this order. `tenure explain` has the output.
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_agent::reports::{self, ReportError, locks};
+use tenure_agent::reports::{
+    ReportError,
+    explain::{Fate, explain_key, find},
+    locks,
+};
 use tenure_client::{Client, LeaseId, leases::ListRequest};
 
 use crate::{
+    cli,
+    commands::{bytes, explain},
     exit::{self, Failure},
-    print::{self, Format, Out, shown},
+    hint,
+    print::{self, Out, quoted, shown},
 };
 
-pub async fn explain(client: &Client, name: &Bytes, out: &mut Out) -> Result<()> {
-    let id = lease_named(client, name).await?;
-    let explanation = reports::explain::explain(client, id).await.map_err(exit::of_report)?;
-    match out.format() {
-        Format::Table => {
-            out.line(&explanation.explanation)?;
-            out.line("")?;
-            let rows = explanation.timeline.into_iter().map(|moment| vec![moment.at, moment.event]);
-            out.table(&["TIME", "EVENT"], &rows.collect::<Vec<_>>())?;
-            if !explanation.unknown.is_empty() {
-                out.line("")?;
-            }
-            for what in explanation.unknown {
-                out.line(&format!("Unknown: {what}"))?;
-            }
-        }
-        Format::Name => out.line(&id.to_string())?,
-        Format::Json | Format::Yaml => out.document(&explanation)?,
+pub async fn explain(client: &Client, args: cli::LeaseExplain, out: &mut Out) -> Result<()> {
+    let name = Bytes::from(bytes(args.lease));
+    if args.as_key {
+        return explain::key(client, &name, out).await;
     }
-    Ok(())
-}
-
-/// A name such as `db` can be an ID or a lock. A known lease comes first.
-async fn lease_named(client: &Client, name: &Bytes) -> Result<LeaseId> {
-    let id = String::from_utf8_lossy(name).parse().ok();
+    // A name such as `db` can be an ID or a lock. A known lease comes first.
+    let id = String::from_utf8_lossy(&name).parse().ok();
     if let Some(id) = id
-        && reports::explain::find(client, id).await?.is_some()
+        && may_exist(client, id).await?
     {
-        return Ok(id);
+        return explain::lease(client, id, &name, out).await;
     }
-    let lock = shown(name);
-    match (newest_holder(client, name).await, id) {
+    match (newest_holder(client, &name).await, id) {
         (Ok(Some(holder)), _) => {
             print::note(&format!(
-                "{lock} stands for lease {holder}; `tenure lock history {lock}` lists its holders"
+                "{} stands for lease {holder}; `tenure lock history {}` lists its holders",
+                shown(&name),
+                quoted(&name)
             ));
-            Ok(holder)
+            explain::lease(client, holder, &name, out).await
         }
-        (_, Some(unknown)) => Ok(unknown),
+        (_, Some(unknown)) => explain::lease(client, unknown, &name, out).await,
         (Ok(None), None) => {
-            Err(Failure::Usage(format!("{lock} is neither a lease ID nor a lock with a recent holder"))
-                .into())
+            let text = format!("{} is neither a lease ID nor a lock with a recent holder", shown(&name));
+            key_or(Failure::Usage(text).into(), client, &name, out).await
+        }
+        (Err(ReportError::Client(error)), None) if error.needs_upgrade() || error.is_permission_denied() => {
+            key_or(error.into(), client, &name, out).await
         }
         (Err(error), None) => Err(exit::of_report(error)),
+    }
+}
+
+async fn may_exist(client: &Client, id: LeaseId) -> Result<bool> {
+    match find(client, id).await {
+        Err(error) if error.needs_upgrade() => Ok(true),
+        found => Ok(found?.is_some()),
+    }
+}
+
+/// Explains a key. If there is no record of it, the error is `no_lock`, which says why the name is not a lock either.
+async fn key_or(no_lock: anyhow::Error, client: &Client, key: &Bytes, out: &mut Out) -> Result<()> {
+    match explain_key(client, key).await {
+        Ok(explanation) if explanation.fate != Fate::Unknown => explain::print_key(&explanation, out),
+        Ok(_) if hint::of(&no_lock).is_some() => Err(no_lock),
+        Ok(_) => {
+            let command = hint::explain_command(key);
+            let advice =
+                format!("there is no record of such a key either; `{command}` shows what is unknown");
+            Err(hint::print_with(&no_lock, &advice))
+        }
+        Err(ReportError::Client(error)) if error.is_permission_denied() => Err(no_lock),
+        Err(error) => Err(exit::of_report(error)),
     }
 }
 

@@ -1,9 +1,12 @@
 //! `tenure lease get`: shows the details of one lease.
 
 use anyhow::Result;
-use tenure_agent::reports::{
-    explain::Unknown,
-    leases::{self, Live},
+use tenure_agent::{
+    reports::{
+        explain::Unknown,
+        leases::{self, Live},
+    },
+    view::first_key,
 };
 use tenure_client::{Client, ClientError, LeaseId, leases::Lease};
 use tenure_text::show::{left, rough};
@@ -68,6 +71,7 @@ fn fields(lease: &Lease) -> Vec<(&'static str, String)> {
     add("granted", true, date(lease.granted_at_unix_ms));
     add("renewed", !lease.renewed_from.is_empty(), format!("from {}", lease.renewed_from));
     add("keys", true, lease.key_count.to_string());
+    fields.extend(first_key(lease).map(|key| ("first key", key.to_string())));
     fields
 }
 

@@ -9,7 +9,7 @@ use tenure_client::{
 };
 use tokio::time::{self, MissedTickBehavior};
 
-use super::{ls, rows};
+use super::{ls, rows::Table};
 use crate::{
     cli,
     exit::Failure,
@@ -73,17 +73,16 @@ fn show(page: &ListResponse, line_count: usize, out: &mut Out) -> Result<usize> 
     let ListResponse { leases, next_page, .. } = page;
     match out.format() {
         Format::Table if out.height().is_some() => {
-            let rows: Vec<_> = leases.iter().map(rows::row).collect();
             let more = (!next_page.is_empty())
                 .then_some("There are more leases. Use --on or --holder to filter them.");
             out.replace(line_count, |out| {
-                out.table(&rows::HEADING, &rows)?;
+                Table::of_live(leases).print(out)?;
                 more.map_or(Ok(()), |more| out.line(more))
             })?;
-            return Ok(rows.len() + 1 + usize::from(more.is_some()));
+            return Ok(leases.len() + 1 + usize::from(more.is_some()));
         }
         Format::Table => {
-            out.table(&rows::HEADING, &leases.iter().map(rows::row).collect::<Vec<_>>())?;
+            Table::of_live(leases).print(out)?;
             out.line("")?;
         }
         Format::Name => {

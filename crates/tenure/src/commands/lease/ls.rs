@@ -1,13 +1,13 @@
 //! `tenure lease ls`: lists the leases that match the user's filters.
 
 use anyhow::Result;
-use tenure_agent::reports::leases;
+use tenure_agent::{reports::leases, view::first_key};
 use tenure_client::{
     Client, LeaseId,
     leases::{ListRequest, State},
 };
 
-use super::rows;
+use super::rows::{self, Table};
 use crate::{
     cli,
     commands::bytes,
@@ -40,11 +40,12 @@ pub async fn ls(client: &Client, args: cli::LeaseLs, out: &mut Out) -> Result<()
                     false => (&rows::HEADING, rows::row),
                     true => (&rows::ENDED_HEADING, rows::ended_row),
                 };
-                let rows: Vec<_> = leases.iter().map(row).collect();
+                let rows = leases.iter().map(|lease| (row(lease), first_key(lease)));
+                let table = Table::new(heading, rows, !is_first || pages.has_more());
                 if is_first {
-                    out.table(heading, &rows)?;
+                    table.print(out)?;
                 } else {
-                    out.more_rows(heading, &rows)?;
+                    table.print_without_heading(out)?;
                 }
             }
             Format::Name => {
@@ -83,20 +84,13 @@ async fn ls_seconds(client: &Client, ids: &[LeaseId], out: &mut Out) -> Result<(
         return Ok(());
     }
     let leases = leases::in_seconds(client, ids).await?;
-    if out.format() == Format::Table {
-        let rows: Vec<_> = leases
-            .iter()
-            .map(|lease| {
-                vec![
-                    LeaseId(lease.id).to_string(),
-                    show_seconds(lease.ttl),
-                    show_seconds(lease.granted_ttl),
-                    lease.keys.len().to_string(),
-                ]
-            })
-            .collect();
-        out.table(&["LEASE", "LEFT", "TTL", "KEYS"], &rows)?;
-        return Ok(());
+    let leases = leases.into_iter().map(|lease| view::Lease::of_seconds(lease, true));
+    if out.format() != Format::Table {
+        return out.document(&leases.collect::<Vec<_>>());
     }
-    out.document(&leases.into_iter().map(|lease| view::Lease::of_seconds(lease, true)).collect::<Vec<_>>())
+    let rows = leases.map(|lease| {
+        let key_count = lease.keys.unwrap_or_default().len().to_string();
+        (vec![lease.id, show_seconds(lease.left), show_seconds(lease.ttl), key_count], lease.first_key)
+    });
+    Ok(Table::new(&["LEASE", "LEFT", "TTL", "KEYS"], rows, false).print(out)?)
 }

@@ -1,7 +1,8 @@
 //! Formats leases as table rows for the `lease` commands.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
+use tenure_agent::view::{Text, first_key};
 use tenure_client::{
     LeaseId,
     leases::{Cause, Claim, Lease, State},
@@ -10,7 +11,7 @@ use tenure_text::show::{left, ordinal, rough};
 
 use crate::{
     duration::show,
-    print::{date, shown},
+    print::{Out, date, shown},
     view,
 };
 
@@ -18,6 +19,44 @@ pub const HEADING: [&str; 8] = ["LEASE", "STATE", "LEFT", "TTL", "HOLDER", "RESO
 
 pub const ENDED_HEADING: [&str; 8] =
     ["LEASE", "STATE", "ENDED", "TTL", "HOLDER", "RESOURCE", "KEYS", "REASON"];
+
+/// A table of leases. If a lease is known only by its first key, the table has a last column for these keys.
+pub struct Table {
+    heading: Vec<&'static str>,
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    /// Takes each row with the first key of its lease. A table with several pages always has the column, because its heading is printed
+    /// before all leases are known.
+    pub fn new(
+        heading: &[&'static str],
+        rows: impl IntoIterator<Item = (Vec<String>, Option<Text>)>,
+        has_several_pages: bool,
+    ) -> Table {
+        let (mut rows, keys): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+        let mut heading = heading.to_vec();
+        if has_several_pages || keys.iter().any(Option::is_some) {
+            heading.push("KEY");
+            for (row, key) in rows.iter_mut().zip(keys) {
+                row.push(key.map_or("-".to_owned(), |key| key.to_string()));
+            }
+        }
+        Table { heading, rows }
+    }
+
+    pub fn of_live(leases: &[Lease]) -> Table {
+        Table::new(&HEADING, leases.iter().map(|lease| (row(lease), first_key(lease))), false)
+    }
+
+    pub fn print(&self, out: &mut Out) -> io::Result<()> {
+        out.table(&self.heading, &self.rows)
+    }
+
+    pub fn print_without_heading(&self, out: &mut Out) -> io::Result<()> {
+        out.more_rows(&self.heading, &self.rows)
+    }
+}
 
 pub fn row(lease: &Lease) -> Vec<String> {
     let left = match lease.state() {

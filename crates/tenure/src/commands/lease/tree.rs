@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use anyhow::Result;
+use tenure_agent::view::{Text, first_key};
 use tenure_client::{
     Client, LeaseId,
     leases::{Lease, ListRequest},
@@ -45,10 +46,10 @@ pub async fn tree(client: &Client, args: &cli::LeaseTree, out: &mut Out) -> Resu
         Format::Table => {
             let mut rows = Vec::new();
             for root in &roots {
-                rows.push(rows::row(root));
+                rows.push((rows::row(root), first_key(root)));
                 add_rows(&children, root.id, "", &mut rows);
             }
-            out.table(&rows::HEADING, &rows)?;
+            rows::Table::new(&rows::HEADING, rows, false).print(out)?;
         }
         Format::Name => {
             let mut ids = Vec::new();
@@ -77,13 +78,13 @@ fn take_orphans(roots: &[Lease], children: &mut Children) -> Vec<Lease> {
 }
 
 /// `lines` are those that connect the leases above.
-fn add_rows(children: &Children, parent: i64, lines: &str, rows: &mut Vec<Vec<String>>) {
+fn add_rows(children: &Children, parent: i64, lines: &str, rows: &mut Vec<(Vec<String>, Option<Text>)>) {
     let below = children.get(&parent).map_or(&[][..], Vec::as_slice);
     for (at, lease) in below.iter().enumerate() {
         let (corner, line) = if at + 1 < below.len() { ("├─ ", "│  ") } else { ("└─ ", "   ") };
         let mut row = rows::row(lease);
         row[0].insert_str(0, &format!("{lines}{corner}"));
-        rows.push(row);
+        rows.push((row, first_key(lease)));
         add_rows(children, lease.id, &format!("{lines}{line}"), rows);
     }
 }

@@ -86,7 +86,7 @@ async fn count_stock(client: &Client, warehouse: &Session, product: &str) -> Res
 }
 
 /// Writes the key with this name only if it is missing.
-fn create(name: &str, put: impl FnOnce(String) -> Put) -> Txn {
+pub fn create(name: &str, put: impl FnOnce(String) -> Put) -> Txn {
     let key = format!("{PREFIX}{name}");
     Txn::new().when(Compare::create_revision(key.clone()).equal(0)).then(put(key))
 }
