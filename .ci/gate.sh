@@ -104,7 +104,7 @@ fetch_agent() {
 	scripts/install.sh debian nginx
 }
 
-# Runs the commands of the tutorial.
+# Runs the commands of the tutorial, and of the guide to dead clients.
 stage_tutorial() { programs tutorial; }
 
 # Tests the web console in a browser.

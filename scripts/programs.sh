@@ -72,6 +72,7 @@ if runs package; then
 	"$install" pip "$root/clients/python/requirements.txt" >/dev/null
 	"$root/scripts/jars.sh" "$scratch"
 fi
+if runs tutorial; then provide go etcdctl; fi
 if runs grpcurl; then provide conda grpcurl=1.9.3; fi
 if runs arm64 boot tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
 	provide go etcd etcdctl etcdutl

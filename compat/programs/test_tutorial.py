@@ -1,11 +1,14 @@
-"""The commands of docs/tutorial.md work in their order, and print what the page shows."""
+"""The commands of docs/tutorial.md and docs/guides/dead-clients.md work in their order, and print what the pages show."""
 
 import re
 from pathlib import Path
 
 import pytest
 
+from ports import free_port
+
 PAGE = Path(__file__).parents[2] / "docs" / "tutorial.md"
+DEAD_CLIENTS = PAGE.parent / "guides" / "dead-clients.md"
 END_OF_STEP = "--- end of step ---"
 
 # Job control is on, as in a terminal. `fg` does not print the name of the job. The trap stops the jobs of a failed run.
@@ -17,6 +20,13 @@ trap 'kill $(jobs -p) 2> /dev/null; kill -CONT $(jobs -p) 2> /dev/null; wait' EX
 """
 # On a busy machine, a slow member must cause neither a timeout nor an election.
 TIMEOUTS = {"TENURE_COMMAND_TIMEOUT": "60s", "TENURE_DIAL_TIMEOUT": "60s", "TENURE_ELECTION_TIMEOUT": "3000"}
+
+# The guide expects a server in another terminal.
+START_SERVER = """\
+tenure dev --port {port} --agent-port {agent_port} > dev.log 2>&1 &
+until grep -sq Console dev.log; do sleep 0.1; done
+export ETCDCTL_ENDPOINTS=127.0.0.1:{port}
+"""
 
 JOB_MESSAGE = re.compile(r"\[\d+\][-+ ] .*|tutorial\.sh: line \d+: +\d+ (Killed|Terminated) .*")
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z|\b(\d+(\.\d+)?(ms|s|m))+\b")
@@ -38,9 +48,21 @@ def test_the_tutorial_prints_what_it_shows(processes):
     assert not list((processes.directory / "tmp").iterdir()), "the tutorial deletes its files"
 
 
+def test_the_guide_to_dead_clients_prints_what_it_shows(processes):
+    port, agent_port = free_port(), free_port()
+    commands, shown = zip(*steps(DEAD_CLIENTS.read_text().replace(":8500", f":{agent_port}")), strict=True)
+    _, *printed = run_in_one_shell(processes, [START_SERVER.format(port=port, agent_port=agent_port), *commands])
+
+    def steady(outputs):
+        """The client's port varies, and so does the time that the loop of renewals takes."""
+        return comparable(re.sub(r"(?<=127\.0\.0\.1:)\d+|(?<=expired )(together|over \w+)", "", output) for output in outputs)
+
+    assert steady(printed) == steady(shown)
+
+
 def test_the_commands_have_no_comments():
     """An interactive zsh would take them for arguments."""
-    for commands, _ in steps(PAGE.read_text()):
+    for commands, _ in steps(PAGE.read_text()) + steps(DEAD_CLIENTS.read_text()):
         assert not re.search(r"(^|\s)#", commands), commands
 
 
@@ -64,7 +86,7 @@ def steps(page):
     for language, block in re.findall(r"^```(\w*)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL):
         if language == "sh":
             found.append([block, ""])
-        else:
+        elif language != "yaml":
             assert language == "text" and found and not found[-1][1], f"neither commands nor their output:\n{block}"
             found[-1][1] = block
     return found

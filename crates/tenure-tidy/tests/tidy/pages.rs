@@ -159,10 +159,11 @@ fn architecture_explains_every_folder_and_crate() {
 }
 
 /// Each English page that has a translation, and that translation.
-const TRANSLATIONS: [(&str, &str); 20] = [
+const TRANSLATIONS: [(&str, &str); 21] = [
     ("README.md", "docs/zh/README.md"),
     ("docs/tutorial.md", "docs/zh/tutorial.md"),
     ("docs/guides/leases.md", "docs/zh/leases.md"),
+    ("docs/guides/dead-clients.md", "docs/zh/dead-clients.md"),
     ("docs/guides/locks.md", "docs/zh/locks.md"),
     ("docs/guides/services.md", "docs/zh/services.md"),
     ("docs/guides/config-sets.md", "docs/zh/config-sets.md"),

@@ -8,8 +8,8 @@ use tenure_client::LeaseId;
 use super::whole_number;
 use crate::{duration, global::switch};
 
-/// The ID of a lease to attach a key to. Other commands accept 0, and report that there is no such lease.
-fn lease_id(text: &str) -> Result<LeaseId, String> {
+/// The value of `--lease`. Other arguments accept 0, and their commands report that there is no such lease.
+pub(super) fn lease_id(text: &str) -> Result<LeaseId, String> {
     match text.parse()? {
         LeaseId(0) => Err("0 is not a lease ID; omit --lease".to_owned()),
         id => Ok(id),

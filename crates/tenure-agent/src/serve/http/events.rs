@@ -34,6 +34,11 @@ impl Event {
         Event([b"data: ", &*encode(data), b"\n\n"].concat().into())
     }
 
+    /// When a browser reconnects, it sends the last ID in the header `Last-Event-ID`.
+    pub(in crate::serve) fn with_id(id: &str, data: &impl Serialize) -> Event {
+        Event([b"id: ", id.as_bytes(), b"\n", &Event::new(data).0].concat().into())
+    }
+
     fn named(name: &str, data: &impl Serialize) -> Event {
         Event([b"event: ", name.as_bytes(), b"\n", &Event::new(data).0].concat().into())
     }

@@ -31,14 +31,19 @@ pub(in crate::serve) struct Page<T> {
 
 impl Paging {
     pub(in crate::serve) fn of(query: &Query) -> Result<Paging> {
-        let limit = query.parsed("limit")?.unwrap_or(ROWS_DEFAULT);
-        if !(1..=ROWS_MAX).contains(&limit) {
-            return Err(invalid_parameter("limit", format!("must be from 1 to {ROWS_MAX}")));
-        }
+        let limit = Paging::limit(query)?;
         let start = BASE64_URL_SAFE_NO_PAD.decode(query.text("page").unwrap_or_default());
         let start =
             start.map_err(|_| invalid_parameter("page", "use the header Tenure-Next-Page of a response"))?;
         Ok(Paging { limit, start })
+    }
+
+    pub(in crate::serve) fn limit(query: &Query) -> Result<usize> {
+        let limit = query.parsed("limit")?.unwrap_or(ROWS_DEFAULT);
+        if !(1..=ROWS_MAX).contains(&limit) {
+            return Err(invalid_parameter("limit", format!("must be from 1 to {ROWS_MAX}")));
+        }
+        Ok(limit)
     }
 
     /// A page of rows that are sorted by their keys.
