@@ -255,6 +255,9 @@ type Lease struct {
 	CachePrefix []byte `protobuf:"bytes,23,opt,name=cache_prefix,json=cachePrefix,proto3" json:"cache_prefix,omitempty"`
 	// No key with this prefix has changed after this revision. The cache can rely on `remaining_ms` once its copy has reached the revision.
 	CacheRevision int64 `protobuf:"varint,24,opt,name=cache_revision,json=cacheRevision,proto3" json:"cache_revision,omitempty"`
+	// Names a lease whose `holder` is empty: the first 256 bytes of its lowest key, if the user may read this key. For an ended lease, it is the
+	// first of `keys`. Empty on older servers.
+	FirstKey      []byte `protobuf:"bytes,25,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -455,6 +458,13 @@ func (x *Lease) GetCacheRevision() int64 {
 		return x.CacheRevision
 	}
 	return 0
+}
+
+func (x *Lease) GetFirstKey() []byte {
+	if x != nil {
+		return x.FirstKey
+	}
+	return nil
 }
 
 type Broken struct {
@@ -2029,10 +2039,12 @@ func (x *LiveCounts) GetWaiting() uint64 {
 // The counters of the answering member since it started, as in its metrics. They differ between members. Children that end with their
 // parent count as expired if it expired, but not as revoked.
 type Totals struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Granted       uint64                 `protobuf:"varint,1,opt,name=granted,proto3" json:"granted,omitempty"`
-	Expired       uint64                 `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
-	Revoked       uint64                 `protobuf:"varint,3,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Granted uint64                 `protobuf:"varint,1,opt,name=granted,proto3" json:"granted,omitempty"`
+	Expired uint64                 `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
+	Revoked uint64                 `protobuf:"varint,3,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// Successful renewals, through any member. 0 on older servers.
+	Renewed       uint64 `protobuf:"varint,4,opt,name=renewed,proto3" json:"renewed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2084,6 +2096,13 @@ func (x *Totals) GetExpired() uint64 {
 func (x *Totals) GetRevoked() uint64 {
 	if x != nil {
 		return x.Revoked
+	}
+	return 0
+}
+
+func (x *Totals) GetRenewed() uint64 {
+	if x != nil {
+		return x.Renewed
 	}
 	return 0
 }
@@ -2322,12 +2341,16 @@ func (x *Queue) GetHolder() string {
 }
 
 type WatchRequest struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Ids       []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
-	KeyPrefix []byte                 `protobuf:"bytes,2,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ids   []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
+	// Leases that have a key with this prefix. A lease is also sent when it gets its first such key, except by older servers.
+	KeyPrefix []byte `protobuf:"bytes,2,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
 	// The position of an earlier response from the same cluster. Leases that have ended since then are sent first, oldest first. 0: only
 	// new changes.
-	After         uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	After uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	// Also without `key_prefix`, send a lease again when it gets its first key after its grant, so that `first_key` can name it. Older servers
+	// ignore it.
+	FirstKeys     bool `protobuf:"varint,4,opt,name=first_keys,json=firstKeys,proto3" json:"first_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2381,6 +2404,13 @@ func (x *WatchRequest) GetAfter() uint64 {
 		return x.After
 	}
 	return 0
+}
+
+func (x *WatchRequest) GetFirstKeys() bool {
+	if x != nil {
+		return x.FirstKeys
+	}
+	return false
 }
 
 type WatchResponse struct {
@@ -2810,7 +2840,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1b\n" +
-	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\xf5\x05\n" +
+	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\x92\x06\n" +
 	"\x05Lease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12&\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x10.tenure.v1.StateR\x05state\x12\x15\n" +
@@ -2838,7 +2868,8 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\awaiting\x18\x15 \x01(\bR\awaiting\x12)\n" +
 	"\x06broken\x18\x16 \x01(\v2\x11.tenure.v1.BrokenR\x06broken\x12!\n" +
 	"\fcache_prefix\x18\x17 \x01(\fR\vcachePrefix\x12%\n" +
-	"\x0ecache_revision\x18\x18 \x01(\x03R\rcacheRevision\"\x80\x01\n" +
+	"\x0ecache_revision\x18\x18 \x01(\x03R\rcacheRevision\x12\x1b\n" +
+	"\tfirst_key\x18\x19 \x01(\fR\bfirstKey\"\x80\x01\n" +
 	"\x06Broken\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x16\n" +
@@ -2979,11 +3010,12 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06active\x18\x01 \x01(\x04R\x06active\x12\x18\n" +
 	"\apending\x18\x02 \x01(\x04R\apending\x12\x12\n" +
 	"\x04late\x18\x03 \x01(\x04R\x04late\x12\x18\n" +
-	"\awaiting\x18\x04 \x01(\x04R\awaiting\"V\n" +
+	"\awaiting\x18\x04 \x01(\x04R\awaiting\"p\n" +
 	"\x06Totals\x12\x18\n" +
 	"\agranted\x18\x01 \x01(\x04R\agranted\x12\x18\n" +
 	"\aexpired\x18\x02 \x01(\x04R\aexpired\x12\x18\n" +
-	"\arevoked\x18\x03 \x01(\x04R\arevoked\"\x8f\x01\n" +
+	"\arevoked\x18\x03 \x01(\x04R\arevoked\x12\x18\n" +
+	"\arenewed\x18\x04 \x01(\x04R\arenewed\"\x8f\x01\n" +
 	"\x11ListQueuesRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1c\n" +
 	"\tcontended\x18\x02 \x01(\bR\tcontended\x12\x14\n" +
@@ -3001,12 +3033,14 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\tkey_count\x18\x03 \x01(\rR\bkeyCount\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x03R\x05token\x12\x14\n" +
 	"\x05lease\x18\x05 \x01(\x03R\x05lease\x12\x16\n" +
-	"\x06holder\x18\x06 \x01(\tR\x06holder\"U\n" +
+	"\x06holder\x18\x06 \x01(\tR\x06holder\"t\n" +
 	"\fWatchRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x1d\n" +
 	"\n" +
 	"key_prefix\x18\x02 \x01(\fR\tkeyPrefix\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\x04R\x05after\"\xab\x01\n" +
+	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x1d\n" +
+	"\n" +
+	"first_keys\x18\x04 \x01(\bR\tfirstKeys\"\xab\x01\n" +
 	"\rWatchResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12(\n" +
 	"\x06leases\x18\x02 \x03(\v2\x10.tenure.v1.LeaseR\x06leases\x12\x1a\n" +

@@ -149,7 +149,7 @@ impl World {
     }
 
     fn watch(&self) -> Input {
-        let read = Read::LeaseChanges { cursor: self.watched, ids: Arc::default() };
+        let read = Read::LeaseChanges { cursor: self.watched, ids: Arc::default(), key_prefix: None };
         Input::Read { ticket: WATCHER, read, consistency: Consistency::Serializable }
     }
 

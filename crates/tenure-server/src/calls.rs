@@ -126,9 +126,7 @@ impl Drop for Call {
     fn drop(&mut self) {
         if !self.over {
             self.metrics.grpc.handled(self.method, CANCELED, self.started.elapsed(), self.is_read_only);
-            self.caller.ended(Code::Cancelled, || {
-                "the client has cancelled the call, or its connection was closed".to_owned()
-            });
+            self.caller.ended(Code::Cancelled, || caller::CANCELLED.to_owned());
         }
     }
 }

@@ -29,7 +29,7 @@ use crate::renewals::idleness::ConnectionAnswered;
 use crate::renewals::renewers::ClientAddress;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::Metrics;
-use crate::tls::{CertifiedName, Tls};
+use crate::tls::{CertifiedName, ClientCertificate, Tls};
 
 pub(crate) mod gateway;
 mod health;
@@ -86,13 +86,14 @@ impl Router {
         &self,
         reading: Arc<Reading>,
         client: Option<SocketAddr>,
-        name: Option<CertifiedName>,
+        certificate: Option<ClientCertificate>,
     ) -> Router {
-        let connection = Arc::new(Connection::new(client, Arc::clone(&self.http.audit)));
+        let label = certificate.as_ref().map(|certificate| Arc::clone(&certificate.label));
+        let connection = Arc::new(Connection::new(client, label, Arc::clone(&self.http.audit)));
         let api = self.api.clone().map(|api| Api {
             dispatcher: Dispatcher { reading, connection, ..api.dispatcher },
             answered: ConnectionAnswered::default(),
-            name,
+            name: certificate.and_then(|certificate| certificate.common_name),
             ..api
         });
         Router { api, http: self.http.clone() }

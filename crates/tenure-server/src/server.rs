@@ -30,7 +30,7 @@ use crate::http::Router;
 use crate::listen::{Bound, Serving};
 use crate::peer::{self, Peers, join};
 use crate::space::{capacity, early_compaction};
-use crate::telemetry::audit::Audit;
+use crate::telemetry::audit::{Audit, Run};
 use crate::telemetry::metrics::Metrics;
 use crate::tls::pem::InvalidKeys;
 
@@ -48,6 +48,8 @@ pub struct Server {
     stopping: watch::Sender<bool>,
     serving: Serving,
     audit: Arc<Audit>,
+    /// `None` without an audit log.
+    audit_run: Option<Run>,
     /// The main loop and the background tasks.
     threads: Vec<JoinHandle<()>>,
     client_urls: Vec<ListenUrl>,
@@ -112,6 +114,8 @@ impl Server {
         let reached_at = known.unwrap_or_else(|| identity.peer_urls.clone());
         let life = rand::random();
         let storage = Arc::new(storage);
+        let audit_run =
+            config.audit.as_ref().map(|config| audit.new_run(config, Arc::clone(&storage), is_first_start));
         let me = peer::Me {
             cluster: identity.cluster,
             member: identity.member,
@@ -170,6 +174,9 @@ impl Server {
                 tokio::join!(compaction, early, sizes, quota, publisher.publish_and_log());
             }
         };
+        if let Some(run) = &audit_run {
+            audit.begin(run)?;
+        }
         let background = background(tasks, stopping.subscribe())?;
         let serving = bound.serve(config, metrics, router, Router::metrics_only(http))?;
         for url in &client_urls {
@@ -183,6 +190,7 @@ impl Server {
             stopping,
             serving,
             audit,
+            audit_run,
             threads: vec![loop_thread, background],
             client_urls,
             metrics_urls,
@@ -236,9 +244,11 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.stopping.send_replace(true);
         self.serving.finish(Duration::ZERO);
-        self.audit.close();
         // Fails if the loop has halted.
         let _ = self.to_loop.send(ToLoop::Stop);
+        if let Some(run) = &self.audit_run {
+            self.audit.close(run);
+        }
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a thread of the server panicked");

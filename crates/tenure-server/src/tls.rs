@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use rustls::pki_types::ServerName;
 use rustls::sign::CertifiedKey;
+use sha2::{Digest as _, Sha256};
 use tenure_x509::{Certificate, Expiry};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -50,6 +51,27 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The name in the verified certificate of the client, as an extension of its requests.
 #[derive(Clone, Debug)]
 pub(crate) struct CertifiedName(pub(crate) Arc<str>);
+
+/// The verified certificate of a client.
+pub(crate) struct ClientCertificate {
+    pub(crate) common_name: Option<CertifiedName>,
+    /// For logs: the common name, or else the fingerprint.
+    pub(crate) label: Arc<str>,
+}
+
+impl ClientCertificate {
+    fn of(der: &[u8]) -> ClientCertificate {
+        let name = Certificate::parse(der).ok().and_then(|parsed| parsed.common_name()).map(Arc::from);
+        let fingerprint = || {
+            let digits: Vec<_> = Sha256::digest(der).iter().map(|byte| format!("{byte:02X}")).collect();
+            format!("SHA256={}", digits.join(":")).into()
+        };
+        ClientCertificate {
+            label: name.clone().unwrap_or_else(fingerprint),
+            common_name: name.map(CertifiedName),
+        }
+    }
+}
 
 /// Secures connections. There is one for clients, and one for members.
 pub(crate) struct Tls {
@@ -128,12 +150,10 @@ impl Tls {
         TlsConnector::from(client).connect(host, stream).await.map_err(explained)
     }
 
-    /// The common name in the certificate of a client. It was verified in the handshake, which asks for one only if `--client-cert-auth` is
-    /// on.
-    pub(crate) fn name_of(stream: &TlsStream<TcpStream>) -> Option<CertifiedName> {
+    /// The certificate of a client. It was verified in the handshake, which asks for one only if `--client-cert-auth` is on.
+    pub(crate) fn certificate_of(stream: &TlsStream<TcpStream>) -> Option<ClientCertificate> {
         let (_, connection) = stream.get_ref();
-        let certificate = Certificate::parse(connection.peer_certificates()?.first()?).ok()?;
-        Some(CertifiedName(certificate.common_name()?.into()))
+        Some(ClientCertificate::of(connection.peer_certificates()?.first()?))
     }
 
     /// Logs a failed handshake, at most one in a second. Clients that connect and leave, as load balancers do, appear only at the debug level.

@@ -5,6 +5,7 @@
 //! DIR/identity      the owner of the directory and the number of its starts; written before any file in the directories below
 //! DIR/last-start    whether the last start had `--force-new-cluster`
 //! DIR/retention     the ages of revisions, for the automatic compaction
+//! DIR/audit-state   whether the audit log of the last start is complete; only with `--audit-log`
 //! DIR/log/          segments of the write-ahead log (`0000000000000007.wal`) and spare files for it
 //! DIR/checkpoint/   the checkpoint, an LMDB database
 //! DIR/incoming/     a snapshot from another member, until it replaces the checkpoint; emptied by each start
@@ -269,6 +270,10 @@ impl DataDir {
         self.note("retention")
     }
 
+    pub(crate) fn audit_state(&self) -> Note {
+        self.note("audit-state")
+    }
+
     fn note(&self, name: &'static str) -> Note {
         Note { root: self.root.clone(), name }
     }
@@ -329,8 +334,17 @@ pub(crate) fn is_tolerated(name: &str) -> bool {
 
 /// Whether this directory is already a data directory. Directories with unknown files are refused.
 fn classify(root: &Path) -> Result<bool, DirError> {
-    const OURS: [&str; 8] =
-        ["LOCK", "identity", "last-start", "retention", "log", "checkpoint", "incoming", "ballast"];
+    const OURS: [&str; 9] = [
+        "LOCK",
+        "identity",
+        "last-start",
+        "retention",
+        "audit-state",
+        "log",
+        "checkpoint",
+        "incoming",
+        "ballast",
+    ];
     let mut known = false;
     let mut other = None;
     for entry in fs::read_dir(root).map_err(io_error(root, "cannot list"))? {

@@ -189,6 +189,11 @@ impl Storage {
         self.dir().retention()
     }
 
+    /// Where the server records whether its audit log is complete.
+    pub fn audit_state(&self) -> Note {
+        self.dir().audit_state()
+    }
+
     /// The size to which the files of this member can grow: what they have, and the free space of their disk.
     pub fn disk_bytes(&self) -> io::Result<u64> {
         let root = self.dir().root().to_owned();

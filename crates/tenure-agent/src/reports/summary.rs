@@ -59,6 +59,8 @@ pub struct Totals {
     pub granted: u64,
     pub expired: u64,
     pub revoked: u64,
+    /// Successful renewals, through any member. 0 on older servers.
+    pub renewed: u64,
 }
 
 /// Reads the summary, with two requests. Returns `None` if the member knows no leader.
@@ -92,16 +94,17 @@ pub async fn read(client: &Client) -> Result<Option<Summary>, ClientError> {
             late,
             waiting,
         }),
-        totals: totals.map(|leases::Totals { granted, expired, revoked }| Totals {
+        totals: totals.map(|leases::Totals { granted, expired, revoked, renewed }| Totals {
             granted,
             expired,
             revoked,
+            renewed,
         }),
     }))
 }
 
 /// The names of the alarms among the errors of a status.
-fn alarms(errors: &[String]) -> Vec<String> {
+pub(super) fn alarms(errors: &[String]) -> Vec<String> {
     let names = errors.iter().filter_map(|error| Some(StatusAlarm::parse(error)?.name));
     names.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }

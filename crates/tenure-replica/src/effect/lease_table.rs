@@ -45,6 +45,8 @@ pub struct LeaseInfo {
     /// For the lease of a cache: no key with its prefix has changed after this revision.
     pub cache_revision: Revision,
     pub key_count: usize,
+    /// The beginning of its lowest key. Empty if the user may not read that key, or sees a holder.
+    pub first_key: Bytes,
     /// Empty unless requested.
     pub keys: Vec<Bytes>,
 }

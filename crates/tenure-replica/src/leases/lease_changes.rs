@@ -3,6 +3,7 @@
 //! Watchers ask for the changes after a cursor, and read the new values themselves. So all of them share one list, a slow one holds up
 //! nobody, and without watchers, this costs nothing. Leases that ended are in the table, so only their positions are remembered.
 
+mod arrivals;
 mod late;
 mod queues;
 
@@ -18,6 +19,7 @@ use tenure_state::lease::Group;
 use tenure_state::record::Event;
 use tenure_state::refusal::Refusal;
 
+use self::arrivals::Arrivals;
 use self::late::LateLeases;
 use self::queues::Queues;
 use crate::effect::LeaseChanges;
@@ -44,6 +46,7 @@ pub(crate) struct LeaseWatch {
     scan: Option<Option<LeaseId>>,
     late: LateLeases,
     queues: Queues,
+    arrivals: Arrivals,
     /// How many events of the unfinished entry are recorded.
     event_count: usize,
     bugs: Bugs,
@@ -56,6 +59,9 @@ struct Waiting {
     user: Option<Arc<str>>,
     cursor: LeaseCursor,
     ids: Arc<BTreeSet<LeaseId>>,
+    key_prefix: Option<Bytes>,
+    /// It has not asked for so long that its prefix was forgotten.
+    has_missed_arrivals: bool,
 }
 
 /// The last changes.
@@ -71,6 +77,10 @@ enum Changed {
     Live(LeaseId),
     /// This resource has passed to it.
     Holds(LeaseId, Bytes),
+    /// It got its first key with this prefix.
+    Arrived(LeaseId, Bytes),
+    /// No lease has changed. This separates the cursors from before and after a new prefix.
+    PrefixAdded,
     /// The lease ended, and is not kept in the table.
     Forgotten(Arc<EndedLease>),
 }
@@ -89,6 +99,7 @@ impl LeaseWatch {
         user: Option<Arc<str>>,
         cursor: LeaseCursor,
         ids: Arc<BTreeSet<LeaseId>>,
+        key_prefix: Option<&[u8]>,
     ) {
         if self.until.is_none() {
             self.scan = Some(None);
@@ -96,7 +107,10 @@ impl LeaseWatch {
         self.until = Some(now + RECORD_FOR);
         let starts_late = self.bugs.has(Bug::PositionIgnored) && cursor.change.is_none();
         let cursor = if starts_late { LeaseCursor::default() } else { cursor };
-        self.waiting.insert(ticket, Waiting { user, cursor, ids });
+        let key_prefix = key_prefix.map(arrivals::kept_part);
+        let since = key_prefix.as_ref().map_or(0, |prefix| self.arrivals.watch(prefix, &mut self.recent));
+        let has_missed_arrivals = cursor.change.is_some_and(|change| change < since);
+        self.waiting.insert(ticket, Waiting { user, cursor, ids, key_prefix, has_missed_arrivals });
     }
 
     /// Returns whether this ticket has waited.
@@ -121,6 +135,7 @@ impl LeaseWatch {
             until: self.until,
             waiting: std::mem::take(&mut self.waiting),
             scan: self.until.map(|_| None),
+            arrivals: self.until.map(|_| std::mem::take(&mut self.arrivals)).unwrap_or_default(),
             bugs: self.bugs,
             ..LeaseWatch::default()
         };
@@ -138,6 +153,7 @@ impl LeaseWatch {
             return;
         }
         for event in &events[recorded..] {
+            self.arrivals.key_changed(event);
             for id in self.queues.key_changed(event).filter(|id| state.lease(*id).is_some()) {
                 self.recent.push(Changed::Live(id));
             }
@@ -159,10 +175,10 @@ impl LeaseWatch {
             }
         }
         match &applied.reply {
-            Ok(Reply::Grant { id, .. }) => self.recent.push(Changed::Live(*id)),
+            Ok(Reply::Grant { id, .. }) => self.granted(*id),
             Ok(Reply::GrantAll { results, .. }) => {
                 for granted in results.iter().flatten().filter(|granted| !granted.existed) {
-                    self.recent.push(Changed::Live(granted.id));
+                    self.granted(granted.id);
                 }
             }
             _ => {}
@@ -175,6 +191,11 @@ impl LeaseWatch {
                 self.recent.push(Changed::Forgotten(Arc::clone(lease)));
             }
         }
+    }
+
+    fn granted(&mut self, id: LeaseId) {
+        self.arrivals.granted(id);
+        self.recent.push(Changed::Live(id));
     }
 
     /// Finds changes that no entry names, and returns the answers that are ready.
@@ -193,6 +214,10 @@ impl LeaseWatch {
         for (id, resource) in holders {
             self.recent.push(Changed::Holds(id, resource));
         }
+        for (id, prefix) in self.arrivals.take(state) {
+            self.recent.push(Changed::Arrived(id, prefix));
+        }
+        self.arrivals.sweep(now, self.waiting.values().filter_map(|waiting| waiting.key_prefix.as_ref()));
         if !self.waiting.is_empty() {
             self.until = Some(now + RECORD_FOR);
         } else if until < now {
@@ -245,7 +270,7 @@ impl Recent {
 
     /// The changes after the cursor of a watcher. If none concerns it, moves the cursor and returns `None`.
     fn answer(&self, state: &State, clock: Nanos, waiting: &mut Waiting) -> Option<LeaseChanges> {
-        let Waiting { user, cursor, ids } = waiting;
+        let Waiting { user, cursor, ids, key_prefix, has_missed_arrivals } = waiting;
         let end = LeaseCursor { change: Some(self.last), ended: state.last_ended() };
         if *cursor == end {
             return None;
@@ -253,6 +278,7 @@ impl Recent {
         let is_new = cursor.change.is_none();
         let first = self.last - self.changes.len() as u64;
         let known = cursor.change.or(end.change).filter(|change| (first..=self.last).contains(change));
+        let known = known.filter(|_| !*has_missed_arrivals);
         let ended_after = if cursor.ended == 0 { end.ended } else { cursor.ended };
         let is_lost = known.is_none() || !state.reaches_ended(ended_after);
 
@@ -297,7 +323,10 @@ impl Recent {
                         live.insert(*id);
                         passed.insert((*id, resource.clone()));
                     }
-                    Changed::Holds(..) => {}
+                    Changed::Arrived(id, prefix) if key_prefix.as_ref() == Some(prefix) && is_wanted(id) => {
+                        live.insert(*id);
+                    }
+                    Changed::Holds(..) | Changed::Arrived(..) | Changed::PrefixAdded => {}
                     Changed::Forgotten(lease) => add_ended(lease),
                 }
             }
@@ -339,7 +368,7 @@ mod tests {
         let mut cursor = LeaseCursor { change: None, ended: start };
         let mut told = Vec::new();
         for turn in 0..3 {
-            watch.ask(Nanos::ZERO, Ticket(1), None, cursor, Arc::default());
+            watch.ask(Nanos::ZERO, Ticket(1), None, cursor, Arc::default(), None);
             if turn == 1 {
                 apply(&mut state, &mut watch, grant(last));
             }

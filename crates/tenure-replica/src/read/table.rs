@@ -26,6 +26,8 @@ use crate::input::{BRIEF_CLAIMS_MAX, LeaseQuery, PAGE_BYTES_MAX, PageEnd};
 
 /// The least that a key or claim takes in a response, besides its name.
 const NAME_OVERHEAD_BYTES: usize = 2;
+/// As much as an ended lease keeps of its first key.
+const FIRST_KEY_BYTES_MAX: usize = 256;
 
 /// A page that is being read: first its leases are found, then their keys are read, then their places in queues are counted.
 pub(super) struct TableRead {
@@ -210,7 +212,10 @@ impl TableRead {
             row.terms.ttl = timing.terms.ttl;
         }
         state.hide_broken(self.search.user.as_deref(), &mut row.terms);
-        self.bytes += row.terms.details().holder.len();
+        let is_named = !row.terms.details().holder.is_empty() && !self.page.hidden.contains(&id);
+        let first_key =
+            if is_named { Bytes::new() } else { first_key(state, self.search.user.as_deref(), id) };
+        self.bytes += row.terms.details().holder.len() + first_key.len();
         let claims_omitted = self.search.query.is_brief && state.lease_claim_count(id) > BRIEF_CLAIMS_MAX;
         let chosen = claims_omitted.then(|| brief_claims(&self.search.query, &row.terms));
         let usable_until = timing.usable_until();
@@ -226,6 +231,7 @@ impl TableRead {
             claims_omitted,
             is_waiting: false,
             key_count,
+            first_key,
             keys: Vec::new(),
         });
         match chosen {
@@ -302,6 +308,11 @@ impl TableRead {
         }
         Ok(())
     }
+}
+
+fn first_key(state: &State, user: Option<&str>, id: LeaseId) -> Bytes {
+    let first = state.lease_keys_page(id, None, 1).pop().filter(|key| state.sees_key(user, key));
+    first.map(|key| key.slice(..key.len().min(FIRST_KEY_BYTES_MAX))).unwrap_or_default()
 }
 
 /// The claims that a brief page shows of a lease that has many, as far as it has them.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use hyper::HeaderMap;
 use hyper::header::USER_AGENT;
+use tenure_state::ids::Revision;
 use tonic::codegen::http::Extensions;
 use tonic::{Code, Request, Status};
 
@@ -16,11 +17,15 @@ use crate::telemetry::audit::{Audit, Entry, Subject, is_refusal};
 use crate::telemetry::clients::{Client, Clients, Origin};
 use crate::telemetry::metrics::grpc::METHODS;
 
+pub(super) const CANCELLED: &str = "the client has cancelled the call, or its connection was closed";
+
 /// What the calls of one connection share.
 #[derive(Default)]
 pub(crate) struct Connection {
     /// `None` on a Unix socket.
     address: Option<SocketAddr>,
+    /// The name of the client's certificate.
+    certificate: Option<Arc<str>>,
     audit: Arc<Audit>,
     /// Nearly all connections have one client, so their calls need not search for it.
     last: Mutex<Option<Connected>>,
@@ -39,8 +44,12 @@ impl Drop for Connected {
 }
 
 impl Connection {
-    pub(crate) fn new(address: Option<SocketAddr>, audit: Arc<Audit>) -> Connection {
-        Connection { address, audit, last: Mutex::default() }
+    pub(crate) fn new(
+        address: Option<SocketAddr>,
+        certificate: Option<Arc<str>>,
+        audit: Arc<Audit>,
+    ) -> Connection {
+        Connection { address, certificate, audit, last: Mutex::default() }
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {
@@ -147,6 +156,11 @@ impl Caller {
         self.connection.audit.write(&self.entry(subject, status.code(), status.message()));
     }
 
+    /// Call this before the write is sent.
+    pub(crate) fn part(&self, subject: Subject) -> Part<'_> {
+        Part { caller: self, subject, result: None }
+    }
+
     /// Logs the call if it could have changed something, or was refused. `message` returns the text of its error.
     pub(super) fn ended(&self, code: Code, message: impl FnOnce() -> String) {
         if self.class != Class::Admin && !self.is_audited() {
@@ -169,6 +183,67 @@ impl Caller {
 
     fn entry<'a>(&'a self, subject: &'a Subject, code: Code, error: &'a str) -> Entry<'a> {
         let client = self.client().map(Arc::as_ref);
-        Entry { address: self.address(), client, path: self.path, subject, code, error }
+        let certificate = self.connection.certificate.as_deref();
+        Entry { address: self.address(), certificate, client, path: self.path, subject, code, error }
+    }
+}
+
+/// A write that has its own line in the audit log, because its call ends much later, or has ended. If it is dropped before
+/// [`Part::end`], it is logged as cancelled: it may still be applied.
+pub(crate) struct Part<'a> {
+    caller: &'a Caller,
+    pub(crate) subject: Subject,
+    result: Option<Result<(), Status>>,
+}
+
+impl Part<'_> {
+    pub(crate) fn end(mut self, result: Result<Revision, Status>) {
+        self.subject.revision = result.as_ref().ok().copied();
+        self.result = Some(result.map(drop));
+    }
+}
+
+impl Drop for Part<'_> {
+    fn drop(&mut self) {
+        let (code, error) = match &self.result {
+            None => (Code::Cancelled, CANCELLED),
+            Some(Ok(())) if self.subject.is_read => return,
+            Some(Ok(())) => (Code::Ok, ""),
+            Some(Err(status)) => (status.code(), status.message()),
+        };
+        self.caller.connection.audit.write(&self.caller.entry(&self.subject, code, error));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader};
+
+    use prometheus::IntCounter;
+    use serde_json::{Value, json};
+    use tenure_state::ids::LeaseId;
+
+    use super::*;
+    use crate::config::{AuditConfig, LogOutput};
+
+    #[test]
+    fn a_failed_write_that_may_be_applied_lists_all_its_leases() {
+        let (reader, writer) = std::io::pipe().unwrap();
+        let path = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&writer));
+        let config = AuditConfig { output: LogOutput::File(path.into()), prefixes: Vec::new() };
+        let audit = Audit::start(Some(&config), IntCounter::new("dropped", "-").unwrap()).unwrap();
+        let connection = Arc::new(Connection::new(None, None, Arc::new(audit)));
+        let caller = Caller { connection, class: Class::Write, ..Caller::default() };
+        let subject = || Subject { leases: (1..=20).map(LeaseId).collect(), ..Subject::default() };
+        drop(caller.part(subject()));
+        caller.part(subject()).end(Err(Status::unavailable("no leader")));
+        *caller.subject() = Subject { revision: Some(Revision(7)), ..subject() };
+        caller.ended(Code::ResourceExhausted, String::new);
+        drop((caller, writer));
+        let mut lines = BufReader::new(reader).lines();
+        for result in ["Canceled", "Unavailable", "ResourceExhausted"] {
+            let line: Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
+            assert_eq!((&line["result"], line["leases"].as_array().unwrap().len()), (&json!(result), 20));
+        }
     }
 }

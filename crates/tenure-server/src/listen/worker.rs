@@ -19,7 +19,7 @@ use super::{Phase, Scope, Security, stops};
 use crate::driver::to_loop::ReplyQueue;
 use crate::http::Router;
 use crate::telemetry::metrics::Metrics;
-use crate::tls::{CertifiedName, Tls};
+use crate::tls::{ClientCertificate, Tls};
 
 /// A client that floods the server gets a GOAWAY. Its connection is closed after this time.
 const FLOOD_GRACE: Duration = Duration::from_secs(1);
@@ -79,8 +79,8 @@ impl Worker {
                     Some(accepted) = queue.recv() => self.serve(accepted, &secured, open.clone()),
                     Some(Secured { stream, client, scope, held }) = handshakes.recv() => match stream {
                         Stream::Tls(stream) => {
-                            let name = Tls::name_of(&stream);
-                            self.spawn(stream, client, name, scope, held);
+                            let certificate = Tls::certificate_of(&stream);
+                            self.spawn(stream, client, certificate, scope, held);
                         }
                         Stream::Plain(stream) => self.spawn(stream, client, None, scope, held),
                     },
@@ -174,7 +174,7 @@ impl Worker {
         &self,
         stream: S,
         client: Option<SocketAddr>,
-        name: Option<CertifiedName>,
+        certificate: Option<ClientCertificate>,
         scope: Scope,
         held: Held,
     ) where
@@ -185,7 +185,7 @@ impl Worker {
             Scope::Metrics => &self.metrics_only,
         };
         let (stream, guard) = Guarded::new(stream, self.waits);
-        let router = router.on(guard.reading(), client, name);
+        let router = router.on(guard.reading(), client, certificate);
         let metrics = self.metrics.clone();
         // With `pin!`, the task would have room for the connection twice: before and after it is moved.
         let mut serving = Box::pin(self.http.serve_connection(TokioIo::new(stream), router).into_owned());

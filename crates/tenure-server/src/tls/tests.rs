@@ -486,3 +486,13 @@ pub(crate) fn trusting() -> Arc<ClientConfig> {
     config.alpn_protocols = vec![b"h2".to_vec()];
     Arc::new(config)
 }
+
+#[test]
+fn a_certificate_without_a_common_name_has_a_label_but_names_no_user() {
+    let mut params = rcgen::CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    let signed = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let certificate = super::ClientCertificate::of(signed.der());
+    assert!(certificate.common_name.is_none());
+    assert_eq!(certificate.label.strip_prefix("SHA256=").unwrap().split(':').count(), 32);
+}

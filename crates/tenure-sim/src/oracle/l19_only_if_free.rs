@@ -98,6 +98,7 @@ mod tests {
             claims: vec![Claim { resource: "r".into(), token: Revision(id), ahead }],
             claims_omitted: false,
             is_waiting: false,
+            first_key: "".into(),
             cache_revision: tenure_state::ids::Revision::ZERO,
             key_count: 1,
             keys: Vec::new(),

@@ -115,7 +115,7 @@ mod tests {
                 hidden: [].into(),
                 is_lost: false,
             };
-            let read = Read::LeaseChanges { cursor: from, ids: Arc::default() };
+            let read = Read::LeaseChanges { cursor: from, ids: Arc::default(), key_prefix: None };
             let ask = Ask::Read(read, Consistency::Serializable);
             example.op(ask, at, at + SEC, Some(Ok(Answer::LeaseChanges(changes))));
         };

@@ -65,6 +65,7 @@ mod tests {
             claims: Vec::new(),
             claims_omitted: false,
             is_waiting: false,
+            first_key: "".into(),
             cache_revision: tenure_state::ids::Revision::ZERO,
             key_count: 0,
             keys: Vec::new(),

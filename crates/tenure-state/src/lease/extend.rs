@@ -1,5 +1,6 @@
 //! How leases get more time: from renewals, and from a new leader.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::mem;
 
@@ -49,6 +50,13 @@ impl LeaseTable {
     ) -> Vec<Renewed> {
         let Renewal { ids, ttl, at_least } = renewal;
         self.renew_all(ids, Span { ttl: *ttl, protected, at_least: *at_least }, at, changed)
+    }
+
+    /// The leases of a renewal that do not have the TTL that it asks for.
+    pub(crate) fn with_other_ttl(&self, renewal: &Renewal) -> BTreeSet<LeaseId> {
+        let Some(ttl) = renewal.ttl else { return BTreeSet::new() };
+        let leases = renewal.ids.iter().filter_map(|id| self.terms(self.resolve(*id)));
+        leases.filter(|terms| terms.ttl != ttl).map(|terms| terms.id).collect()
     }
 
     fn renew_all(
@@ -159,6 +167,7 @@ impl LeaseTable {
             return renewed;
         }
         let mut row = lease.row();
+        self.graced.renewed(&row, base, self.clock);
         self.fingerprint.remove(fingerprint::of_lease(&row));
         row.deadline = deadline;
         row.base = base;

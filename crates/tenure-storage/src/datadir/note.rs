@@ -51,6 +51,12 @@ impl Note {
         self.root.sync().map_err(io_error(self.root.path(), "cannot sync"))
     }
 
+    /// Removes the file durably. Unlike a write, this works on a full disk.
+    pub fn discard(&self) -> Result<(), DirError> {
+        self.remove()?;
+        self.root.sync().map_err(io_error(self.root.path(), "cannot sync"))
+    }
+
     pub(super) fn remove(&self) -> Result<(), DirError> {
         let path = self.root.path().join(self.name);
         ignore_missing(self.root.remove(self.name)).map_err(io_error(&path, "cannot remove"))

@@ -1,5 +1,7 @@
 //! Tests the records of who changed what: the audit log, the server's log, and the users in the history of a configuration set.
 
+mod completeness;
+
 use std::{fs, os::unix::fs::symlink, path::PathBuf};
 
 use serde_json::{Value, json};
@@ -18,10 +20,12 @@ impl Log {
         self.0.path().join("audit.log")
     }
 
+    fn flag(&self) -> String {
+        format!("--audit-log={}", self.path().display())
+    }
+
     fn server(&self, flags: &[&str]) -> Server {
-        Server::start_with(
-            &[&["--bcrypt-cost=4", &format!("--audit-log={}", self.path().display())], flags].concat(),
-        )
+        Server::start_with(&[&["--bcrypt-cost=4", &self.flag()], flags].concat())
     }
 
     fn text(&self) -> String {

@@ -36,7 +36,7 @@ class ResponseHeader(_message.Message):
     def __init__(self, cluster_id: _Optional[int] = ..., member_id: _Optional[int] = ..., revision: _Optional[int] = ..., raft_term: _Optional[int] = ...) -> None: ...
 
 class Lease(_message.Message):
-    __slots__ = ("id", "state", "ttl_ms", "remaining_ms", "holder", "parent", "claims", "grace_ms", "key_count", "keys", "granted_at_unix_ms", "end", "lifetime_ms", "renewed_from", "late_ms", "reserved_for", "hidden", "claims_omitted", "holder_only", "secret", "waiting", "broken", "cache_prefix", "cache_revision")
+    __slots__ = ("id", "state", "ttl_ms", "remaining_ms", "holder", "parent", "claims", "grace_ms", "key_count", "keys", "granted_at_unix_ms", "end", "lifetime_ms", "renewed_from", "late_ms", "reserved_for", "hidden", "claims_omitted", "holder_only", "secret", "waiting", "broken", "cache_prefix", "cache_revision", "first_key")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -61,6 +61,7 @@ class Lease(_message.Message):
     BROKEN_FIELD_NUMBER: _ClassVar[int]
     CACHE_PREFIX_FIELD_NUMBER: _ClassVar[int]
     CACHE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_KEY_FIELD_NUMBER: _ClassVar[int]
     id: int
     state: State
     ttl_ms: int
@@ -85,7 +86,8 @@ class Lease(_message.Message):
     broken: Broken
     cache_prefix: bytes
     cache_revision: int
-    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[State, str]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., grace_ms: _Optional[int] = ..., key_count: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., granted_at_unix_ms: _Optional[int] = ..., end: _Optional[_Union[End, _Mapping]] = ..., lifetime_ms: _Optional[int] = ..., renewed_from: _Optional[str] = ..., late_ms: _Optional[int] = ..., reserved_for: _Optional[str] = ..., hidden: _Optional[bool] = ..., claims_omitted: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., waiting: _Optional[bool] = ..., broken: _Optional[_Union[Broken, _Mapping]] = ..., cache_prefix: _Optional[bytes] = ..., cache_revision: _Optional[int] = ...) -> None: ...
+    first_key: bytes
+    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[State, str]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., grace_ms: _Optional[int] = ..., key_count: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., granted_at_unix_ms: _Optional[int] = ..., end: _Optional[_Union[End, _Mapping]] = ..., lifetime_ms: _Optional[int] = ..., renewed_from: _Optional[str] = ..., late_ms: _Optional[int] = ..., reserved_for: _Optional[str] = ..., hidden: _Optional[bool] = ..., claims_omitted: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., waiting: _Optional[bool] = ..., broken: _Optional[_Union[Broken, _Mapping]] = ..., cache_prefix: _Optional[bytes] = ..., cache_revision: _Optional[int] = ..., first_key: _Optional[bytes] = ...) -> None: ...
 
 class Broken(_message.Message):
     __slots__ = ("resource", "token", "reason", "by", "at_unix_ms")
@@ -368,14 +370,16 @@ class LiveCounts(_message.Message):
     def __init__(self, active: _Optional[int] = ..., pending: _Optional[int] = ..., late: _Optional[int] = ..., waiting: _Optional[int] = ...) -> None: ...
 
 class Totals(_message.Message):
-    __slots__ = ("granted", "expired", "revoked")
+    __slots__ = ("granted", "expired", "revoked", "renewed")
     GRANTED_FIELD_NUMBER: _ClassVar[int]
     EXPIRED_FIELD_NUMBER: _ClassVar[int]
     REVOKED_FIELD_NUMBER: _ClassVar[int]
+    RENEWED_FIELD_NUMBER: _ClassVar[int]
     granted: int
     expired: int
     revoked: int
-    def __init__(self, granted: _Optional[int] = ..., expired: _Optional[int] = ..., revoked: _Optional[int] = ...) -> None: ...
+    renewed: int
+    def __init__(self, granted: _Optional[int] = ..., expired: _Optional[int] = ..., revoked: _Optional[int] = ..., renewed: _Optional[int] = ...) -> None: ...
 
 class ListQueuesRequest(_message.Message):
     __slots__ = ("prefix", "contended", "limit", "page", "contains")
@@ -418,14 +422,16 @@ class Queue(_message.Message):
     def __init__(self, resource: _Optional[bytes] = ..., claim_count: _Optional[int] = ..., key_count: _Optional[int] = ..., token: _Optional[int] = ..., lease: _Optional[int] = ..., holder: _Optional[str] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("ids", "key_prefix", "after")
+    __slots__ = ("ids", "key_prefix", "after", "first_keys")
     IDS_FIELD_NUMBER: _ClassVar[int]
     KEY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    FIRST_KEYS_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     key_prefix: bytes
     after: int
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., key_prefix: _Optional[bytes] = ..., after: _Optional[int] = ...) -> None: ...
+    first_keys: bool
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., key_prefix: _Optional[bytes] = ..., after: _Optional[int] = ..., first_keys: _Optional[bool] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
     __slots__ = ("header", "leases", "position", "history_lost")

@@ -11,7 +11,7 @@ use super::hand::{Cluster, LINEARIZABLE, ms};
 
 /// Waits for the next changes after a cursor, and moves it.
 fn next(cluster: &mut Cluster, via: MemberId, cursor: &mut LeaseCursor) -> LeaseChanges {
-    let read = Read::LeaseChanges { cursor: *cursor, ids: Arc::default() };
+    let read = Read::LeaseChanges { cursor: *cursor, ids: Arc::default(), key_prefix: None };
     let ticket = cluster.ask(via, |ticket| Input::Read { ticket, read, consistency: LINEARIZABLE });
     match cluster.answer(via, ticket) {
         Ok(Answer::LeaseChanges(changes)) => {
@@ -78,7 +78,7 @@ fn watchers_continue_after_a_snapshot_and_know_that_changes_are_missing() {
     cluster.run(ms(100));
     let mut cursor = LeaseCursor::default();
     next(&mut cluster, behind, &mut cursor);
-    let read = Read::LeaseChanges { cursor, ids: Arc::default() };
+    let read = Read::LeaseChanges { cursor, ids: Arc::default(), key_prefix: None };
     let waiting = cluster.ask(behind, |ticket| Input::Read { ticket, read, consistency: LINEARIZABLE });
 
     cluster.isolate(behind);

@@ -15,6 +15,7 @@ use super::member::{Member, delete, lease, waiting};
 /// A watcher of some leases, or of all if there are none.
 struct Watcher {
     ids: Arc<BTreeSet<LeaseId>>,
+    key_prefix: Option<&'static str>,
     cursor: LeaseCursor,
     asked: Ticket,
 }
@@ -27,14 +28,31 @@ impl Watcher {
     /// Wants to know of the leases that ended after this position.
     fn after(member: &mut Member, ids: &[i64], ended: u64) -> Watcher {
         let ids = Arc::new(ids.iter().copied().map(LeaseId).collect());
-        let mut watcher = Watcher { ids, cursor: LeaseCursor { change: None, ended }, asked: Ticket(0) };
+        let mut watcher =
+            Watcher { ids, key_prefix: None, cursor: LeaseCursor { change: None, ended }, asked: Ticket(0) };
         watcher.ask(member);
+        watcher
+    }
+
+    fn of_prefix(member: &mut Member, prefix: &'static str) -> Watcher {
+        let mut watcher = Watcher {
+            ids: Arc::default(),
+            key_prefix: Some(prefix),
+            cursor: LeaseCursor::default(),
+            asked: Ticket(0),
+        };
+        watcher.ask(member);
+        watcher.changes(member);
         watcher
     }
 
     fn ask(&mut self, member: &mut Member) {
         self.asked = member.ticket();
-        let read = Read::LeaseChanges { cursor: self.cursor, ids: Arc::clone(&self.ids) };
+        let read = Read::LeaseChanges {
+            cursor: self.cursor,
+            ids: Arc::clone(&self.ids),
+            key_prefix: self.key_prefix.map(Into::into),
+        };
         member.turn(vec![Input::Read { ticket: self.asked, read, consistency: Consistency::Serializable }]);
     }
 
@@ -282,4 +300,34 @@ fn a_watcher_that_comes_too_late_is_told_that_changes_are_missing() {
     member.run(Nanos::from_secs(70));
     slow.ask(&mut member);
     assert!(slow.hear(&mut member).is_some_and(|changes| changes.is_lost));
+}
+
+#[test]
+fn a_lease_is_reported_for_its_first_key_with_each_watched_prefix() {
+    let mut member = Member::start();
+    member.grant(1, Nanos::from_secs(60));
+    let mut watchers = ["", "a/", "a/a", "a/b", "b/"].map(|prefix| Watcher::of_prefix(&mut member, prefix));
+    for (key, expected) in
+        [("a/b", &["", "a/", "a/b"][..]), ("a/b", &[]), ("a/bc", &[]), ("a/0", &[]), ("b/1", &["b/"])]
+    {
+        member.put(key, 1).expect("a put on a living lease");
+        let told =
+            |watcher: &mut Watcher| watcher.key_prefix.filter(|_| watcher.changes(&mut member).0 == [1]);
+        assert_eq!(watchers.iter_mut().filter_map(told).collect::<Vec<_>>(), expected, "{key}");
+    }
+}
+
+#[test]
+fn a_watcher_whose_prefix_was_forgotten_learns_that_changes_are_lost() {
+    let mut member = Member::start();
+    member.grant(1, Nanos::from_secs(600));
+    let [mut slow, mut idle] = ["a/", "b/"].map(|prefix| Watcher::of_prefix(&mut member, prefix));
+    member.put("a/1", 1).expect("a put on a living lease");
+    member.run(Nanos::from_secs(200));
+    Watcher::of_prefix(&mut member, "a/");
+    assert!(!slow.hear(&mut member).expect("the old answer").is_lost);
+    assert!(slow.hear(&mut member).expect("the next one").is_lost);
+    assert_eq!(slow.hear(&mut member), None);
+    member.put("b/1", 1).expect("a put on a living lease");
+    assert_eq!(idle.changes(&mut member).0, [1]);
 }

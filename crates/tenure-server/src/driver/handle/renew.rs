@@ -15,11 +15,14 @@ use tenure_state::refusal::Refusal;
 use super::{Handle, only};
 use crate::driver::to_loop::Answered;
 
+#[derive(Default)]
 pub(crate) struct Renewals {
     /// In the order of the request. Refused leases have no remaining time.
     pub(crate) renewed: Vec<Renewed>,
     /// The leases that the user may not renew.
     pub(crate) refused: BTreeSet<LeaseId>,
+    /// The leases that have another TTL now.
+    pub(crate) ttl_changes: Vec<LeaseId>,
 }
 
 impl Handle {
@@ -35,7 +38,9 @@ impl Handle {
     /// Renews leases for another time than their TTL.
     pub(crate) async fn renew_as(&self, renewal: Valid<Renewal>) -> Answered<Renewals> {
         let renew = |ids| {
-            let response = only!(Reply::Renewed { renewed, revision } => (revision, renewed));
+            let response = only!(Reply::Renewed { renewed, ttl_changes, revision } => {
+                (revision, Renewals { renewed, ttl_changes, ..Renewals::default() })
+            });
             self.write(Write::Renew(renewal.of(ids)), response)
         };
         self.renew_permitted(&renewal.ids, renew).await
@@ -48,11 +53,11 @@ impl Handle {
         renew: impl Fn(Vec<LeaseId>) -> F,
     ) -> Answered<Renewals>
     where
-        F: Future<Output = Answered<Vec<Renewed>>>,
+        F: Future<Output = Answered<Renewals>>,
     {
         let mut permitted = ids.to_vec();
         let mut refused = BTreeSet::new();
-        let (header, renewed) = loop {
+        let (header, done) = loop {
             match renew(permitted).await {
                 Err(Failure::Refused(Refusal::PermissionDenied | Refusal::UserEmpty)) => {}
                 answered => break answered?,
@@ -61,21 +66,17 @@ impl Handle {
             (header, refused) = self.unrenewable(ids).await?;
             permitted = ids.iter().copied().filter(|id| !refused.contains(id)).collect();
             if permitted.is_empty() {
-                break (header, Vec::new());
+                break (header, Renewals::default());
             }
         };
-        Ok((header, Renewals { renewed: with_refused(renewed, ids, &refused), refused }))
+        Ok((header, Renewals { renewed: with_refused(done.renewed, ids, &refused), refused, ..done }))
     }
 
-    async fn renew_all(
-        &self,
-        ids: Vec<LeaseId>,
-        pace: Pace,
-        only_exceptions: bool,
-    ) -> Answered<Vec<Renewed>> {
+    async fn renew_all(&self, ids: Vec<LeaseId>, pace: Pace, only_exceptions: bool) -> Answered<Renewals> {
         let ticket = self.ticket();
         let input = Input::Renew { ticket, ids, pace, only_exceptions };
-        self.ask(ticket, input, only!(Answer::Renewed(renewed) => renewed)).await
+        let response = only!(Answer::Renewed(renewed) => Renewals { renewed, ..Renewals::default() });
+        self.ask(ticket, input, response).await
     }
 
     /// Finds and remembers the leases that the user may not renew. Fails if the client must log in, or its user was deleted.

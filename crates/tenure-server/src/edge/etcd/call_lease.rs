@@ -10,8 +10,10 @@ use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease};
 use tenure_state::ids::{LeaseId, Nanos};
 use tokio::time::sleep;
 
+use crate::calls::caller::Caller;
 use crate::driver::handle::Handle;
-use crate::edge::random_lease_id;
+use crate::edge::{errors, random_lease_id};
+use crate::telemetry::audit::Subject;
 
 /// As on etcd.
 const TTL: Nanos = Nanos::from_secs(60);
@@ -56,7 +58,7 @@ pub(super) async fn renew_during<T>(handle: &Handle, id: LeaseId, wait: impl Fut
 /// Releases the lease of a claim that this member has just deleted, if the server granted it and it has no other claim.
 ///
 /// Failures are ignored: the lock is released already, and the lease expires.
-pub(super) async fn end(handle: &Handle, claim: &[u8]) {
+pub(super) async fn end(handle: &Handle, caller: &Caller, claim: &[u8]) {
     let Some(id) = lease_of(claim) else { return };
     let ids = vec![id];
     let holder = HOLDER.to_owned();
@@ -65,8 +67,14 @@ pub(super) async fn end(handle: &Handle, claim: &[u8]) {
     if let Ok((_, page)) = handle.lease_table(query, Consistency::Serializable).await
         && page.live.first().is_some_and(|lease| lease.claims.is_empty() && !lease.claims_omitted)
     {
-        let _ = handle.release_one(id).await;
+        let part = caller.part(revocation(id));
+        part.end(handle.release_one(id).await.map(|(header, ())| header.revision).map_err(errors::failure));
     }
+}
+
+/// Describes the end of such a lease for the audit log. It has no keys, because clients may have attached any.
+pub(super) fn revocation(id: LeaseId) -> Subject {
+    Subject { change: Some("revoke the lease".to_owned()), leases: vec![id], ..Subject::default() }
 }
 
 fn lease_of(claim: &[u8]) -> Option<LeaseId> {

@@ -106,7 +106,7 @@ impl election_server::Election for Election {
         let pb::LeaderKey { key, rev, .. } = leader_key(request.leader)?;
         self.ctx.admit_release(&caller, || Release::of_key(&key)).await?;
         caller.subject().add(Access::Delete, KeyRange::One(key.clone()));
-        let header = queue::leave(&self.ctx, &key, Revision(rev)).await?;
+        let header = queue::leave(&self.ctx, &caller, &key, Revision(rev)).await?;
         caller.subject().revision = Some(header.revision);
         Ok(Response::new(pb::ResignResponse { header: Some(self.ctx.header(header)) }))
     }

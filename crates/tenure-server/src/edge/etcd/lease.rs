@@ -48,9 +48,11 @@ impl Lease {
         loop {
             let id = if asked.is_none() { random_lease_id() } else { asked };
             let terms = LeaseTerms::new(id, ttl).validate().map_err(Invalid::from)?;
+            caller.subject().leases = vec![id];
             match writer.grant(terms).await {
                 Ok((header, (id, ttl))) => {
-                    caller.subject().leases.push(id);
+                    // A repeated write returns the ID of its first attempt.
+                    caller.subject().leases[0] = id;
                     self.ctx.granted(caller, [id]);
                     return Ok(pb::LeaseGrantResponse {
                         header: Some(self.ctx.header(header)),

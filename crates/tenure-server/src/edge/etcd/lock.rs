@@ -46,7 +46,7 @@ impl lock_server::Lock for Lock {
         let (header, reply) = self.ctx.handle.delete_range(delete).await.map_err(failed)?;
         caller.subject().deleted(&reply);
         // If the Lock call named no lease, the server granted one. That lease ends here.
-        call_lease::end(&self.ctx.handle, &key).await;
+        call_lease::end(&self.ctx.handle, &caller, &key).await;
         Ok(Response::new(UnlockResponse { header: Some(self.ctx.header(header)) }))
     }
 }

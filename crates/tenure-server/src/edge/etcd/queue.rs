@@ -7,6 +7,7 @@
 //! So such a retry rewrites the key when it gets the lock, and a holder's key that was rewritten is not removed.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,7 +31,7 @@ use crate::calls::caller::Caller;
 use crate::driver::handle::{self, Handle};
 use crate::edge::errors::Invalid;
 use crate::edge::{Context, errors};
-use crate::telemetry::audit::Access;
+use crate::telemetry::audit::{Access, Subject};
 
 /// Pause before a request is repeated that failed because there was no leader.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -38,6 +39,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// A place in a queue. If it is dropped before it is first, it is given up.
 pub(super) struct Claim {
     ctx: Context,
+    caller: Arc<Caller>,
     queue: KeyRange,
     pub(super) key: Bytes,
     pub(super) lease: LeaseId,
@@ -54,7 +56,7 @@ impl Claim {
     /// Queues for `resource`, and returns once nobody is ahead. Fails as soon as the lease has ended, or this member is stuck.
     pub(super) async fn acquire(
         ctx: &Context,
-        caller: &Caller,
+        caller: &Arc<Caller>,
         resource: Bytes,
         lease: LeaseId,
         value: Bytes,
@@ -76,23 +78,38 @@ impl Claim {
     /// A lease that queues already keeps its place, and gets the new value.
     async fn take(
         ctx: &Context,
-        caller: &Caller,
+        caller: &Arc<Caller>,
         resource: Bytes,
         lease: LeaseId,
         value: Bytes,
     ) -> Result<Claim, Status> {
         caller.subject().add(Access::Put, queue_of(&resource));
         // In a task, because the client can cancel the call before it is known what there is to remove.
-        let taken =
-            tokio::spawn(handle::within_call(Claim::enter(ctx.clone(), resource, lease, value))).await;
+        let taken = tokio::spawn(handle::within_call(Claim::enter(
+            ctx.clone(),
+            Arc::clone(caller),
+            resource,
+            lease,
+            value,
+        )))
+        .await;
         let claim = taken.unwrap_or_else(|_| Err(errors::stopped()))?;
-        let mut subject = caller.subject();
-        subject.keys = Some(vec![(Access::Put, KeyRange::One(claim.key.clone()))]);
-        subject.leases.push(claim.lease);
+        let subject = || subject(Access::Put, &claim.key, claim.lease);
+        *caller.subject() = subject();
+        if !claim.is_alone {
+            let change = Some("join the queue".to_owned());
+            caller.part(Subject { change, ..subject() }).end(Ok(claim.header.revision));
+        }
         Ok(claim)
     }
 
-    async fn enter(ctx: Context, resource: Bytes, lease: LeaseId, value: Bytes) -> Result<Claim, Status> {
+    async fn enter(
+        ctx: Context,
+        caller: Arc<Caller>,
+        resource: Bytes,
+        lease: LeaseId,
+        value: Bytes,
+    ) -> Result<Claim, Status> {
         let is_own = lease.is_none();
         let lease = if is_own { call_lease::grant(&ctx.handle).await.map_err(failed)? } else { lease };
         let key = claim_key(&resource, lease);
@@ -106,18 +123,21 @@ impl Claim {
         };
         let entered = ctx.handle.txn(valid(txn)?).await;
         if is_own && entered.is_err() {
-            tokio::spawn(handle::after_call(Undo::Lease(lease).run(ctx.handle.clone())));
+            tokio::spawn(handle::after_call(Undo::Lease(lease).run(ctx.handle.clone(), Arc::clone(&caller))));
         }
         let (header, reply) = entered.map_err(failed)?;
         let is_new = reply.succeeded;
         let (token, known) = if is_new { (reply.revision, None) } else { existing(&reply) };
         let undo = match (is_own, is_new) {
             (true, _) => Some(Undo::Lease(lease)),
-            (false, true) => Some(Undo::Key(withdrawal(&key, token, &queue)?)),
+            (false, true) => {
+                Some(Undo::Key { key: key.clone(), lease, delete: withdrawal(&key, token, &queue)? })
+            }
             (false, false) => None,
         };
         let is_alone = is_alone(&reply);
-        let place = Claim { ctx, queue, key, lease, token, undo, is_adopted: !is_new, is_alone, header };
+        let place =
+            Claim { ctx, caller, queue, key, lease, token, undo, is_adopted: !is_new, is_alone, header };
         if known.is_some_and(|known| known != Value::Inline(value.clone())) {
             put_if(&place.ctx, &place.key, token, lease, value).await?.ok_or_else(expired)?;
         }
@@ -234,7 +254,7 @@ impl Drop for Claim {
     fn drop(&mut self) {
         // There is no runtime while the process ends.
         if let (Some(undo), Ok(runtime)) = (self.undo.take(), tokio::runtime::Handle::try_current()) {
-            runtime.spawn(handle::after_call(undo.run(self.ctx.handle.clone())));
+            runtime.spawn(handle::after_call(undo.run(self.ctx.handle.clone(), Arc::clone(&self.caller))));
         }
     }
 }
@@ -242,23 +262,38 @@ impl Drop for Claim {
 /// What a call has added, and must remove if it is cancelled.
 enum Undo {
     Lease(LeaseId),
-    /// The transaction that deletes the key.
-    Key(Valid<Txn>),
+    Key { key: Bytes, lease: LeaseId, delete: Valid<Txn> },
 }
 
 impl Undo {
     /// Repeats it until it is done. Otherwise the key could block the queue for as long as the client renews the lease.
-    async fn run(self, handle: Handle) {
+    async fn run(self, handle: Handle, caller: Arc<Caller>) {
+        let part = caller.part(match &self {
+            Undo::Lease(id) => call_lease::revocation(*id),
+            Undo::Key { key, lease, .. } => {
+                Subject { change: Some("leave the queue".to_owned()), ..subject(Access::Delete, key, *lease) }
+            }
+        });
         loop {
             let done = match &self {
-                Undo::Lease(id) => handle.release_one(*id).await.map(drop),
-                Undo::Key(delete) => handle.txn(delete.clone()).await.map(drop),
+                Undo::Lease(id) => handle.release_one(*id).await.map(|(header, ())| header.revision),
+                Undo::Key { delete, .. } => {
+                    handle.txn(delete.clone()).await.map(|(header, _)| header.revision)
+                }
             };
             match done {
-                Ok(()) | Err(Failure::Refused(_) | Failure::Stopped) => return,
+                Ok(_) | Err(Failure::Refused(_) | Failure::Stopped) => return part.end(done.map_err(failed)),
                 Err(_) => sleep(PAUSE).await,
             }
         }
+    }
+}
+
+fn subject(access: Access, key: &Bytes, lease: LeaseId) -> Subject {
+    Subject {
+        keys: Some(vec![(access, KeyRange::One(key.clone()))]),
+        leases: vec![lease],
+        ..Subject::default()
     }
 }
 
@@ -350,9 +385,14 @@ fn withdrawal(key: &Bytes, token: Revision, queue: &KeyRange) -> Result<Valid<Tx
 }
 
 /// Deletes a key, but only if it still has this token.
-pub(super) async fn leave(ctx: &Context, key: &Bytes, token: Revision) -> Result<Header, Status> {
+pub(super) async fn leave(
+    ctx: &Context,
+    caller: &Caller,
+    key: &Bytes,
+    token: Revision,
+) -> Result<Header, Status> {
     let (header, _) = ctx.handle.txn(if_created(key, token, delete(key))?).await.map_err(failed)?;
-    call_lease::end(&ctx.handle, key).await;
+    call_lease::end(&ctx.handle, caller, key).await;
     Ok(header)
 }
 

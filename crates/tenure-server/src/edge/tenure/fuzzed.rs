@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use tenure_proto::leases as pb;
-use tenure_replica::input::{Consistency, LeaseCursor, Read};
+use tenure_replica::input::{Consistency, Read};
 use tenure_state::command::{Renewal, Write};
 use tenure_state::ids::Nanos;
 
@@ -55,9 +55,9 @@ pub fn ask_about_leases(call: u8, message: Bytes) -> Option<Asked> {
             Asked::Read(Read::LeaseTable(Box::new(query)), Consistency::Linearizable)
         }
         4 => {
-            let (ids, _, ended) = from_proto::watch(pb::WatchRequest::decode(message).ok()?).ok()?;
-            let cursor = LeaseCursor { change: None, ended };
-            Asked::Read(Read::LeaseChanges { cursor, ids }, Consistency::Serializable)
+            let from_proto::Watched { cursor, ids, key_prefix } =
+                from_proto::watch(pb::WatchRequest::decode(message).ok()?).ok()?;
+            Asked::Read(Read::LeaseChanges { cursor, ids, key_prefix }, Consistency::Serializable)
         }
         5 => Asked::Write(Write::Break(
             from_proto::break_claim(pb::BreakRequest::decode(message).ok()?, message_bytes).ok()?,

@@ -19,11 +19,13 @@ use super::claim_budget::ClaimBudget;
 use super::old_client::OldClient;
 use super::secret::Secret;
 use super::{current, from_proto, to_proto};
+use crate::calls::caller::Caller;
 use crate::driver::handle::Renewals;
 use crate::edge::errors::Invalid;
 use crate::edge::{Context, audit_refused_renewals};
 use crate::renewals::pacer::Pacer;
 use crate::renewals::renewers::{RenewedBy, Renewing};
+use crate::telemetry::audit::Subject;
 
 /// How many messages are processed at the same time. They share log entries, so this makes renewals cheaper.
 const MESSAGES_MAX: usize = 16;
@@ -50,16 +52,16 @@ pub(super) fn responses(
         let paced = checked.map(|asked| (lock(&pacer).batch(1, note(&mut renewing, &asked)), asked));
         let ctx = Arc::clone(&ctx);
         let pacer = Arc::clone(&pacer);
-        let caller = renewing.caller().cloned();
+        let caller = renewing.caller().cloned().unwrap_or_default();
         // An old client can miss a refusal only in its first request.
         let old_client = old_client.take().map(|client| (client, Arc::clone(&closed)));
         async move {
             let (pace, asked) = paced?;
             let id_count = asked.ids.len();
-            let response = renew(&ctx, asked, pace).await;
+            let response = renew(&ctx, &caller, asked, pace).await;
             lock(&pacer).answered(false);
             let response = response?;
-            audit_refused_renewals(caller.as_ref(), response.refused.iter().copied().map(LeaseId));
+            audit_refused_renewals(Some(&caller), response.refused.iter().copied().map(LeaseId));
             if let Some((client, closed)) = old_client {
                 client.check(&ctx, id_count, &response.refused, &closed).await?;
             }
@@ -85,13 +87,13 @@ fn lock(pacer: &Mutex<Pacer>) -> MutexGuard<'_, Pacer> {
 
 async fn renew(
     ctx: &Context,
-    mut asked: from_proto::Renewals,
+    caller: &Caller,
+    asked: from_proto::Renewals,
     pace: Pace,
 ) -> Result<pb::KeepAliveResponse, Status> {
-    let ids = std::mem::take(&mut asked.ids);
-    let (header, Renewals { renewed: exceptions, refused }) = match &asked.secret {
-        None => exceptions(ctx, ids, &asked, pace).await?,
-        Some(secret) => exceptions_with(secret, ctx, &ids, &asked, pace).await?,
+    let (header, Renewals { renewed: exceptions, refused, .. }) = match &asked.secret {
+        None => exceptions(ctx, caller, asked.ids.clone(), &asked, pace).await?,
+        Some(secret) => exceptions_with(secret, ctx, caller, &asked, pace).await?,
     };
     let living = exceptions.iter().filter(|renewed| renewed.remaining.is_some());
     let living = current(ctx, living.map(|renewed| renewed.id).collect()).await?;
@@ -109,19 +111,28 @@ async fn renew(
 /// Renews leases, and returns those that the response must list.
 async fn exceptions(
     ctx: &Context,
+    caller: &Caller,
     ids: Vec<LeaseId>,
     asked: &from_proto::Renewals,
     pace: Pace,
 ) -> Result<(Header, Renewals), Status> {
-    let answered = match asked.ttl {
-        None if asked.expected_ttl.is_zero() => ctx.handle.renew_batch(ids, pace).await,
-        None => ctx.handle.renew(ids, pace).await,
+    let failed = |failure| super::failure(ctx, failure);
+    let (header, mut renewals) = match asked.ttl {
+        None if asked.expected_ttl.is_zero() => ctx.handle.renew_batch(ids, pace).await.map_err(failed)?,
+        None => ctx.handle.renew(ids, pace).await.map_err(failed)?,
         ttl => {
             let renewal = Renewal { ids, ttl, at_least: Nanos::ZERO }.validate().map_err(Invalid::from)?;
-            ctx.handle.renew_as(renewal).await
+            // The renewal may have renewal IDs, which are secret.
+            let mut part = caller.part(Subject { leases: asked.ids.clone(), ttl, ..Subject::default() });
+            let answered = ctx.handle.renew_as(renewal).await.map_err(failed);
+            if let Ok((_, Renewals { ttl_changes, .. })) = &answered {
+                part.subject.leases.clone_from(ttl_changes);
+                part.subject.is_read = ttl_changes.is_empty();
+            }
+            part.end(answered.as_ref().map(|(header, _)| header.revision).map_err(Status::clone));
+            answered?
         }
     };
-    let (header, mut renewals) = answered.map_err(|failure| super::failure(ctx, failure))?;
     renewals.renewed.retain(|renewed| !renewed.is_whole || renewed.remaining < Some(asked.expected_ttl));
     Ok((header, renewals))
 }
@@ -131,12 +142,13 @@ async fn exceptions(
 async fn exceptions_with(
     secret: &Secret,
     ctx: &Context,
-    ids: &[LeaseId],
+    caller: &Caller,
     asked: &from_proto::Renewals,
     pace: Pace,
 ) -> Result<(Header, Renewals), Status> {
-    let own_ids: BTreeMap<LeaseId, LeaseId> = ids.iter().map(|id| (secret.renewal_id(*id), *id)).collect();
-    let (mut header, first) = exceptions(ctx, own_ids.keys().copied().collect(), asked, pace).await?;
+    let own_ids: BTreeMap<LeaseId, LeaseId> =
+        asked.ids.iter().map(|id| (secret.renewal_id(*id), *id)).collect();
+    let (mut header, first) = exceptions(ctx, caller, own_ids.keys().copied().collect(), asked, pace).await?;
     let mut refused: BTreeSet<LeaseId> = first.refused.iter().map(|id| own_ids[id]).collect();
     let results = first.renewed.into_iter().map(|renewed| Renewed { id: own_ids[&renewed.id], ..renewed });
     let (missing, mut renewed): (Vec<_>, Vec<_>) =
@@ -144,14 +156,15 @@ async fn exceptions_with(
     if !missing.is_empty() {
         let second;
         (header, second) =
-            exceptions(ctx, missing.iter().map(|renewed| renewed.id).collect(), asked, Pace::Unknown).await?;
+            exceptions(ctx, caller, missing.iter().map(|renewed| renewed.id).collect(), asked, Pace::Unknown)
+                .await?;
         renewed.extend(second.renewed);
         refused.extend(second.refused);
     }
     let by_id: BTreeMap<LeaseId, Renewed> =
         renewed.into_iter().map(|renewed| (renewed.id, renewed)).collect();
-    let renewed = ids.iter().filter_map(|id| by_id.get(id).copied()).collect();
-    Ok((header, Renewals { renewed, refused }))
+    let renewed = asked.ids.iter().filter_map(|id| by_id.get(id).copied()).collect();
+    Ok((header, Renewals { renewed, refused, ..Renewals::default() }))
 }
 
 #[cfg(test)]

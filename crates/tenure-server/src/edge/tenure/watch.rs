@@ -29,7 +29,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 struct Watch {
     ctx: Context,
     ids: Arc<BTreeSet<LeaseId>>,
-    key_prefix: Bytes,
+    key_prefix: Option<Bytes>,
     /// What the client has seen.
     cursor: LeaseCursor,
     /// The parts of the last changes that are not sent yet.
@@ -72,8 +72,7 @@ fn responses(
     ctx: Context,
     request: pb::WatchRequest,
 ) -> Result<impl Stream<Item = Result<pb::WatchResponse, Status>>, Status> {
-    let (ids, key_prefix, after) = from_proto::watch(request)?;
-    let cursor = LeaseCursor { change: None, ended: after };
+    let from_proto::Watched { cursor, ids, key_prefix } = from_proto::watch(request)?;
     let watch = Watch { ctx, ids, key_prefix, cursor, ready: VecDeque::new() };
     Ok(stream::try_unfold(watch, async |mut watch| Ok(Some((watch.next().await?, watch)))))
 }
@@ -90,7 +89,11 @@ impl Watch {
                 // The position may come from a member that has applied more than this one.
                 self.ctx.barrier().await?;
             }
-            let answered = self.ctx.handle.lease_changes(self.cursor, Arc::clone(&self.ids)).await;
+            let answered = self
+                .ctx
+                .handle
+                .lease_changes(self.cursor, Arc::clone(&self.ids), self.key_prefix.clone())
+                .await;
             let (header, changes) = answered.map_err(errors::failure)?;
             let LeaseChanges { cursor, clock, live, passed, mut ended, hidden, is_lost } = changes;
             self.cursor = cursor;
@@ -102,7 +105,7 @@ impl Watch {
             if !live.is_empty() {
                 let limit = live.len();
                 let ids = live.into_iter().collect();
-                let key_prefix = self.key_prefix.clone();
+                let key_prefix = self.key_prefix.clone().unwrap_or_default();
                 let query = LeaseQuery { ids, key_prefix, passed, limit, ..LeaseQuery::default() };
                 leases.extend(read(&self.ctx, query).await?);
             }
@@ -137,7 +140,8 @@ impl Watch {
     }
 
     fn has_key(&self, lease: &EndedLease) -> bool {
-        self.key_prefix.is_empty() || lease.keys.iter().any(|key| key.key.starts_with(&self.key_prefix))
+        let prefix = self.key_prefix.as_deref().unwrap_or_default();
+        prefix.is_empty() || lease.keys.iter().any(|key| key.key.starts_with(prefix))
     }
 }
 

@@ -6,10 +6,11 @@ use std::time::SystemTime;
 
 use humantime::{Rfc3339Timestamp, format_rfc3339_micros};
 use serde::{Serialize, Serializer};
-use tenure_state::ids::LeaseId;
+use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::key::KeyRange;
 use tenure_text::escape::shown;
 
+use super::gap::Gap;
 use super::{Access, Entry};
 use crate::telemetry::metrics::grpc::CODES;
 
@@ -40,6 +41,10 @@ struct Line<'a> {
     revision: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -52,7 +57,7 @@ struct Keys {
 
 pub(super) fn of(entry: &Entry) -> Vec<u8> {
     let subject = entry.subject;
-    let len_max = if super::is_refusal(entry.code) { REFUSED_LEN_MAX } else { usize::MAX };
+    let len_max = if entry.is_refusal() { REFUSED_LEN_MAX } else { usize::MAX };
     let keys = subject.keys.as_deref().unwrap_or_default();
     let left_out = keys.len().saturating_sub(len_max) + subject.leases.len().saturating_sub(len_max);
     encode(&Line {
@@ -69,6 +74,8 @@ pub(super) fn of(entry: &Entry) -> Vec<u8> {
         error: Some(entry.error).filter(|error| !error.is_empty()).map(text),
         revision: subject.revision.map(|revision| revision.0),
         deleted: subject.deleted,
+        ttl_ms: subject.ttl.map(Nanos::as_millis),
+        certificate: entry.certificate.map(text),
     })
 }
 
@@ -80,6 +87,19 @@ pub(super) fn dropped(line_count: u64) -> Vec<u8> {
         dropped: u64,
     }
     encode(&Dropped { time: now(), dropped: line_count })
+}
+
+/// The line that stands for an unknown number of missing ones.
+pub(super) fn gap(gap: Gap) -> Vec<u8> {
+    #[derive(Serialize)]
+    struct Mark {
+        time: Shown<Rfc3339Timestamp>,
+        /// Always `null`. So one search finds both kinds of missing lines.
+        dropped: (),
+        gap: Gap,
+        text: &'static str,
+    }
+    encode(&Mark { time: now(), dropped: (), gap, text: gap.text() })
 }
 
 fn encode(line: &impl Serialize) -> Vec<u8> {

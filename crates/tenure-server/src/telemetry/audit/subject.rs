@@ -4,7 +4,7 @@
 use serde::Serialize;
 use tenure_state::applied::{DeleteReply, OpReply, TxnReply};
 use tenure_state::command::{Op, Txn};
-use tenure_state::ids::{LeaseId, Revision};
+use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::key::KeyRange;
 
 #[derive(Debug, Default)]
@@ -12,7 +12,9 @@ pub(crate) struct Subject {
     /// `None` if the call does not say which keys it changes, as a revoke does not.
     pub(crate) keys: Option<Vec<(Access, KeyRange)>>,
     pub(crate) leases: Vec<LeaseId>,
-    /// An administrative call in the words of its command, such as `user add ann`.
+    /// The new TTL of these leases.
+    pub(crate) ttl: Option<Nanos>,
+    /// An administrative call in the words of its command, such as `user add ann`, or what a part of a call does.
     pub(crate) change: Option<String>,
     /// The method can write, but this call only reads.
     pub(crate) is_read: bool,

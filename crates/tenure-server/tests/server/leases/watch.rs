@@ -1,10 +1,11 @@
 //! Watches of the lease table: live changes, and leases that ended since a position.
 
+use tenure_proto::etcdserverpb::PutRequest;
 use tenure_proto::leases::{self as pb, State};
 use tonic::Code;
 
 use super::api::{Watch, get, grant, grant_one, ids, key_value, leases, minute, queuing, renew, revoke};
-use crate::served::{Served, check, within};
+use crate::served::{Served, check, put_of, within};
 
 #[tokio::test]
 async fn changes_are_reported_with_the_new_values() {
@@ -134,4 +135,31 @@ async fn open_streams_end_when_the_server_stops() {
     let text = "etcdserver: server stopped";
     check(within(watch.message()).await, Code::Unavailable, text);
     check(within(renewals.message()).await, Code::Unavailable, text);
+}
+
+#[tokio::test]
+async fn a_lease_whose_key_follows_its_grant_is_reported_and_named() {
+    let served = Served::start().await;
+    let lease = served.grant(60).await;
+    let mut plain = Watch::start(&served).await;
+    let mut watches = Vec::new();
+    for (prefix, first_keys) in [("x/", false), ("", true)] {
+        let mut watch = Watch::of(
+            &served,
+            pb::WatchRequest { key_prefix: prefix.into(), first_keys, ..Default::default() },
+        )
+        .await;
+        watch.next().await;
+        watches.push(watch);
+    }
+    let key = format!("x/{}", "k".repeat(300));
+    served.kv().put(PutRequest { lease, ..put_of(key.clone(), "v") }).await.expect("a put");
+    assert_eq!(get(&served, lease).await.expect("it lives").first_key, key[..256]);
+    for state in [State::Active, State::Revoked] {
+        for watch in &mut watches {
+            assert_eq!(watch.until(lease, state).await.first_key, key[..256]);
+        }
+        revoke(&served, vec![lease], "").await;
+    }
+    assert_eq!(plain.next().await.leases[0].state(), State::Revoked);
 }

@@ -23,7 +23,7 @@ impl LeaseWatcher {
         // The server catches up and starts the watch in one call, so both happen on the same member.
         let has_moved = self.connection != cx.world.clients[cx.client].connection;
         let ask = if self.is_caught_up && !(has_moved && self.cursor.change.is_none()) {
-            let read = Read::LeaseChanges { cursor: self.cursor, ids: Arc::default() };
+            let read = Read::LeaseChanges { cursor: self.cursor, ids: Arc::default(), key_prefix: None };
             Ask::Read(read, Consistency::Serializable)
         } else {
             Ask::Read(Read::Barrier, Consistency::Linearizable)

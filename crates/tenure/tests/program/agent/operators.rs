@@ -57,7 +57,7 @@ fn leases_are_counted_and_found_by_state_and_holder() {
     let summary = wait_for("a lease has expired", || {
         Some(agent.get("/api/v1/summary").json()).filter(|summary| summary["totals"]["expired"] == 1)
     });
-    assert_eq!(summary["totals"], json!({"granted": 5, "expired": 1, "revoked": 1}));
+    assert_eq!(summary["totals"], json!({"granted": 5, "expired": 1, "revoked": 1, "renewed": 0}));
     assert_eq!(
         agent.get("/api/v1/summary").json()["leases"],
         json!({"active": 1, "pending": 1, "late": 1, "waiting": 1})

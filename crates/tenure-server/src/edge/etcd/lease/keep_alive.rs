@@ -45,19 +45,19 @@ type Batch = Pin<Box<dyn Future<Output = Answered<Renewals>> + Send>>;
 
 /// This API cannot say that less than a second is left. So the renewal of a shorter lease lasts for a second.
 async fn renew(ctx: Arc<Context>, ids: Vec<LeaseId>, pace: Pace) -> Answered<Renewals> {
-    let (header, Renewals { mut renewed, refused }) = ctx.handle.renew(ids, pace).await?;
+    let (header, Renewals { mut renewed, refused, ttl_changes }) = ctx.handle.renew(ids, pace).await?;
     let is_short = |renewed: &Renewed| renewed.remaining.is_some_and(|remaining| remaining < SECOND);
     let ids: Vec<LeaseId> =
         renewed.iter().filter(|renewed| is_short(renewed)).map(|renewed| renewed.id).collect();
     if ids.is_empty() {
-        return Ok((header, Renewals { renewed, refused }));
+        return Ok((header, Renewals { renewed, refused, ttl_changes }));
     }
     let renewal = Renewal { ids, ttl: None, at_least: SECOND }.validate().expect("it has no new TTL");
     let (header, longer) = ctx.handle.renew_as(renewal).await?;
     for (short, longer) in renewed.iter_mut().filter(|renewed| is_short(renewed)).zip(longer.renewed) {
         *short = longer;
     }
-    Ok((header, Renewals { renewed, refused }))
+    Ok((header, Renewals { renewed, refused, ttl_changes }))
 }
 
 /// Responds to all renewals in `requests` in order. The body ends without an error once the requests have ended and all have a response.
@@ -136,7 +136,7 @@ where
         }
     }
 
-    fn respond(&mut self, header: Header, Renewals { renewed, refused }: Renewals) -> Next {
+    fn respond(&mut self, header: Header, Renewals { renewed, refused, .. }: Renewals) -> Next {
         let is_only_request = !self.has_responded && renewed.len() == 1 && self.waiting.is_empty();
         if is_only_request && !refused.is_empty() {
             if let Some(caller) = self.renewing.caller() {

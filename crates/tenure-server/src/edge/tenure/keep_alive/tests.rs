@@ -60,6 +60,7 @@ async fn only_leases_that_got_less_than_they_should_are_listed_in_their_order() 
                     claims,
                     claims_omitted: false,
                     is_waiting: false,
+                    first_key: "".into(),
                     cache_revision: Revision::ZERO,
                     key_count: 0,
                     keys,
@@ -115,7 +116,10 @@ async fn a_new_ttl_is_a_write() {
         let ttl = Some(Nanos::from_millis(200));
         assert_eq!(*renewal, Renewal { ids: vec![LeaseId(3)], ttl, at_least: Nanos::ZERO });
         let renewed = vec![renewed(3, Some(200), true)];
-        Some(Ok((header(9), Answer::Applied(Reply::Renewed { renewed, revision: Revision(8) }))))
+        Some(Ok((
+            header(9),
+            Answer::Applied(Reply::Renewed { renewed, ttl_changes: Vec::new(), revision: Revision(8) }),
+        )))
     });
     let request = Ok(pb::KeepAliveRequest { ids: vec![3], ttl_ms: 200, ..Default::default() });
     assert_eq!(exceptions(&fake, vec![request]).await, [[]]);

@@ -44,6 +44,7 @@ fn live(usable_until: Nanos, ahead: usize) -> LeaseInfo {
         claims: vec![Claim { resource: "locks/a".into(), token: Revision(8), ahead }],
         claims_omitted: false,
         is_waiting: false,
+        first_key: "".into(),
         cache_revision: Revision::ZERO,
         key_count: 2,
         keys: vec!["k".into()],

@@ -58,6 +58,7 @@ fn telling(changes: Vec<LeaseChanges>, after: u64) -> Fake {
                     place: id.0.into(),
                     claims_omitted: false,
                     is_waiting: false,
+                    first_key: "".into(),
                     cache_revision: Revision::ZERO,
                     row: row(*id),
                     usable_until: Nanos::from_secs(10),

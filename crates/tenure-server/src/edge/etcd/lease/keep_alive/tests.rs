@@ -105,7 +105,14 @@ async fn a_renewal_lasts_for_at_least_a_second() {
                 assert_eq!(*renewal, Renewal { ids: ids.clone(), ttl: None, at_least: SECOND });
                 // The second one ends with its parent.
                 let renewed = vec![renewed(ids[0], 1_000), renewed(ids[1], 300)];
-                Ok((header(9), Answer::Applied(Reply::Renewed { renewed, revision: Revision(9) })))
+                Ok((
+                    header(9),
+                    Answer::Applied(Reply::Renewed {
+                        renewed,
+                        ttl_changes: Vec::new(),
+                        revision: Revision(9),
+                    }),
+                ))
             }
             other => panic!("only renewals, not {other:?}"),
         })
