@@ -171,3 +171,52 @@ test('the routes publish files, and refuse requests that would lose items', asyn
   }
   assert.deepEqual(await items('routed'), { a: 1, b: 2 });
 });
+
+test('an import warns of sorting, and a kept order survives edits', async (t) => {
+  const exported = () => cluster.spawn('config', 'export', 'ordered', '--format', 'properties').output();
+  const page = await open(t, agent, 'config');
+  await press(page, 'New set');
+  await submit(page, { name: 'ordered', items: 'z: 1\n404: 2\na: 3' });
+  await see(dialog(page), 'lose the order');
+  await press(page, 'Back');
+  await field(page, 'order').selectOption('keep');
+  await submit(page);
+  await submit(page);
+  await press(page, 'Edit 404');
+  await submit(page, { value: '5' });
+  await submit(page);
+  assert.equal(await exported(), 'z=1\n404=5\na=3\n');
+
+  await see(page, 'Version 2');
+  await press(page, 'Edit');
+  await submit(page, { items: '{"a": 3, "z": 1, "404": 5}' });
+  await see(dialog(page), 'The order of the items changes.');
+  await cluster.json('config', 'set', 'ordered', 'b', '4');
+  await submit(page);
+  assert.equal(await exported(), 'a=3\nz=1\n404=5\nb=4\n');
+});
+
+test('the line numbers follow the text', async (t) => {
+  await publish('numbered', { a: 1 });
+  const page = await open(t, agent, 'set?name=numbered');
+  const numbers = () => page.locator('.gutter').evaluate((one) => getComputedStyle(one, '::before').content);
+  await press(page, 'Edit');
+  assert.equal(await numbers(), '"1 2 3"');
+  await field(page, 'items').fill('a\n'.repeat(99));
+  assert.match(await numbers(), / 99 100"$/);
+  await field(page, 'items').evaluate((area) => (area.scrollTop = 1500));
+  await page.waitForFunction(() => document.querySelector('.gutter').scrollTop === 1500);
+});
+
+test('a deleted set is restored, and its history has the override that ended with it', async (t) => {
+  await publish('gone', { level: 'info' });
+  await cluster.json('config', 'set', 'gone', 'level', 'verbose', '--for', '1h');
+  await cluster.json('config', 'rm', 'gone');
+  const page = await open(t, agent, 'config');
+  await press(page, 'Restore gone');
+  await submit(page);
+  assert.deepEqual(await items('gone'), { level: 'info' });
+  await go(page, 'set?name=gone');
+  await see(page, 'verbose');
+  await see(page, 'ended early');
+});

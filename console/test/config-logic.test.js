@@ -1,9 +1,11 @@
 // Merges, masks and diffs, without a browser.
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 
-import { merge } from '../src/lib/items.js';
+import { arrange, merge, overlay } from '../src/lib/items.js';
+import { parse, stringify } from '../src/lib/json.js';
 import { diffLines } from '../src/lib/line-diff.js';
 import { Masks, hasSecrets, masked } from '../src/lib/secrets.js';
 
@@ -53,4 +55,14 @@ test('the changed lines turn the old text into the new one', () => {
     assert.deepEqual(without(old, 'del'), without(now, 'ins'));
   }
   assert.equal(diffLines('a\n'.repeat(3000) + 'a', 'b').length, 3002);
+});
+
+test('secrets are masked as the agent masks them', () => {
+  const cases = readFileSync(new URL('../../crates/tenure-agent/src/config/secrets/cases.json', import.meta.url), 'utf8');
+  for (const [name, value, expected] of JSON.parse(cases)) assert.deepEqual(masked(name, value), expected);
+});
+
+test('a merged file keeps its order, also for names that are numbers', () => {
+  const [base, file] = ['{"r":{"z":1,"500":1,"404":1.0}}', '{"r":{"7":"8","500":2,"a":2}}'].map(parse);
+  assert.equal(stringify(masked('', arrange(overlay(base, file), base, file))), '{"r":{"z":1,"7":"8","500":2,"404":1.0,"a":2}}');
 });

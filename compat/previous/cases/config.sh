@@ -8,7 +8,6 @@ tenure config set shop extends common --author ann
 tenure config set shop workers 4 --author ann
 tenure config set shop workers 9 --for 1h --author ann --note sale
 tenure config set shop banner on --for 1h --author ann
-tenure config set missing a 1 --for 1h # fails
 tenure config ls
 tenure config get shop
 tenure config get shop workers
@@ -35,6 +34,9 @@ cat shop.env # exact
 tenure config history shop --forget price
 tenure config rm shop workers --author ann
 tenure config rm shop --author ann
+tenure config ls --deleted # after 540c66fa
+tenure config history shop --overrides # after 540c66fa
+VISUAL=true tenure config edit common # after 540c66fa
 tenure session create alice --data '{"cart":["tea"]}' --idle 1h --lifetime 9h
 token="$(plain tenure session create bob --idle 1h -o name)" # setup
 tenure session get -- "$token"

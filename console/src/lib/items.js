@@ -1,11 +1,12 @@
 // The items of a configuration set. As in the agent, `log.level` is the item with this name, or `level` in the object `log`.
 
-import { isObject, stringify } from './json.js';
+import { isObject, objectOf, stringify } from './json.js';
 import { memo } from './memo.js';
 
 /** @import { Json, JsonObject } from './json.js' */
 /** @typedef {{path: string[], value: Json}} Leaf */
 /** @typedef {{item: string, old: Json | undefined, now: Json | undefined}} Change */
+/** @typedef {Map<string, Json | Tree>} Tree An object that is being built. */
 
 /** The items by their dotted names. @type {(items: JsonObject) => Map<string, Leaf>} */
 export const leaves = memo((items) => new Map(leavesBelow(items, []).map((leaf) => [leaf.path.join('.'), leaf])));
@@ -44,10 +45,41 @@ export function adopt(items, source, names = leaves(source).keys()) {
     if (leaf) all.set(item, { path: (all.get(item) ?? leaf).path, value: leaf.value });
     else all.delete(item);
   }
-  /** Without a prototype, `__proto__` is an ordinary name. @type {JsonObject} */
-  const result = Object.create(null);
+  /** @type {Tree} */
+  const result = new Map();
   all.forEach(({ path, value }) => insert(result, path, value));
-  return result;
+  return built(result);
+}
+
+/** @param {Tree} tree @returns {JsonObject} */
+const built = (tree) => objectOf([...tree].map(([name, value]) => [name, value instanceof Map ? built(value) : value]));
+
+/** Whether the items that both have are in another order. @param {JsonObject} one @param {JsonObject} other */
+export function isReordered(one, other) {
+  const shared = [...leaves(one).keys()].filter((item) => leaves(other).has(item));
+  return [...leaves(other).keys()].filter((item) => leaves(one).has(item)).some((item, place) => item !== shared[place]);
+}
+
+/**
+ * Orders items that were merged from `base` and `top`, as the agent does. The names of both swap places until they are as in `top`. A
+ * name that only `top` has stays before the next of them.
+ * @param {JsonObject} items @param {JsonObject} base @param {JsonObject} top @returns {JsonObject}
+ */
+export function arrange(items, base, top) {
+  /** @type {string[][]} */
+  const runs = [[]];
+  for (const name of Object.keys(top)) {
+    runs[runs.length - 1].push(name);
+    if (Object.hasOwn(base, name)) runs.push([]);
+  }
+  let next = 0;
+  const placed = Object.keys(base).flatMap((name) => (Object.hasOwn(top, name) ? runs[next++] : [name]));
+  const names = [...new Set([...placed, ...runs[next], ...Object.keys(items)])].filter((name) => Object.hasOwn(items, name));
+  const inner = (/** @type {string} */ name) => {
+    const [value, below, above] = [items[name], base[name], top[name]];
+    return isObject(value) && isObject(above) ? arrange(value, isObject(below) ? below : {}, above) : value;
+  };
+  return objectOf(names.map((name) => [name, inner(name)]));
 }
 
 /**
@@ -65,14 +97,15 @@ export function overlay(items, file) {
 
 /**
  * If a name is needed both for a value and for an object, the items of the object get dotted names.
- * @param {JsonObject} items @param {string[]} path @param {Json} value
+ * @param {Tree} items @param {string[]} path @param {Json} value
  */
 function insert(items, [name, ...rest], value) {
-  const old = items[name];
+  if (!items.has(name)) items.set(name, new Map());
+  const old = items.get(name);
   if (rest.length === 0) {
-    items[name] = isObject(value) ? Object.create(null) : value;
-    if (isObject(old)) leavesBelow(old, [name]).forEach((leaf) => insert(items, [leaf.path.join('.')], leaf.value));
-  } else if (old === undefined || isObject(old)) insert((items[name] = old ?? Object.create(null)), rest, value);
+    items.set(name, isObject(value) ? new Map() : value);
+    if (old instanceof Map) leavesBelow(built(old), [name]).forEach((leaf) => insert(items, [leaf.path.join('.')], leaf.value));
+  } else if (old instanceof Map) insert(old, rest, value);
   else insert(items, [[name, ...rest].join('.')], value);
 }
 

@@ -1,6 +1,7 @@
 // Finds secrets in configuration, and replaces them with masks. This protects a shared screen. It is no access control.
+// The agent has the same rule in config/secrets.rs. Both are tested with its cases.json.
 
-import { isObject, stringify } from './json.js';
+import { isObject, objectOf, stringify } from './json.js';
 
 /** @import { Json } from './json.js' */
 
@@ -27,8 +28,8 @@ const EMBEDDED = [
   /(:\/\/[^\s:/]*:)(?:[^\s/]+|(?!\d+\/)\S{1,256})(?=@)/g,
   // The addresses of Go's MySQL driver, and of Oracle.
   /(\w:)\S{1,256}(?=@(?:tcp|unix)\()/g,
-  /(jdbc:oracle:\w+:\w+\/)\S+(?=@)/g,
-  /([?&]key=|\bBearer )[\w.~+/=%-]+/g,
+  /(jdbc:oracle:\w+:\w+\/)\S+(?=@)/gi,
+  /([?&]key=|\bBearer )[\w.~+/=%-]+/gi,
 ];
 
 /** A text with a secret in it keeps its number of lines. @param {Json} secret @param {boolean} isPart */
@@ -40,7 +41,7 @@ export function masked(name, value, mask = dots) {
   if (isObject(value)) {
     // Lists of variables look like `[{name: DB_PASSWORD, value: …}]`.
     const inner = (/** @type {string} */ key) => `${name}.${key === 'value' && typeof value.name === 'string' ? value.name : key}`;
-    return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, masked(inner(key), one, mask)]));
+    return objectOf(Object.entries(value).map(([key, one]) => [key, masked(inner(key), one, mask)]));
   }
   if (value === null || value === '' || typeof value === 'boolean') return value;
   if (SECRET_NAME.test(name) || /[a-z](?:Pass|Salt|Dsn)$/.test(name)) return mask(value, false);
@@ -55,7 +56,7 @@ export const hasSecrets = (name, value) => stringify(masked(name, value)) !== st
 /** @param {Json} value @param {(text: string) => Json} change @returns {Json} */
 function mapTexts(value, change) {
   if (Array.isArray(value)) return value.map((one) => mapTexts(one, change));
-  if (isObject(value)) return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, mapTexts(one, change)]));
+  if (isObject(value)) return objectOf(Object.entries(value).map(([key, one]) => [key, mapTexts(one, change)]));
   return typeof value === 'string' ? change(value) : value;
 }
 

@@ -6,7 +6,8 @@ import { t } from '../lib/i18n.js';
 import { parse, stringify } from '../lib/json.js';
 import { Masks, hasSecrets } from '../lib/secrets.js';
 import { saveSetting, setting } from '../lib/settings.js';
-import { askWhenReady, editor } from '../ui/dialog.js';
+import { askWhenReady } from '../ui/dialog.js';
+import { lineEditor } from '../ui/line-editor.js';
 import { button } from '../ui/parts.js';
 import { isRevealed, revealButton, toggleSecrets } from '../ui/reveal.js';
 import { convert, signature, unmask } from './config-forms.js';
@@ -28,13 +29,15 @@ export function edit(seen, items = seen.items) {
 async function start(seen, items, format) {
   const masks = new Masks(items);
   const json = stringify(isRevealed() ? items : masks.hide('', items), 2);
-  const text = format === 'json' ? json : await convert(seen.name, json, { format: 'json', convert: format });
+  const text =
+    format === 'json' ? json : (await convert(seen.name, json, { format: 'json', convert: format, keep_order: seen.keepsOrder })).text;
   return writing({ seen, format, text, masks, isSecret: hasSecrets('', items), edition: ++editions });
 }
 
 /** The agent also reads JSON, because it refuses a text that names an item twice. @param {Draft} draft @param {string} text */
 async function itemsOf({ seen, format, masks }, text) {
-  return /** @type {JsonObject} */ (unmask(masks, parse(await convert(seen.name, text, { format, convert: 'json' }))));
+  const json = await convert(seen.name, text, { format, convert: 'json', keep_order: seen.keepsOrder });
+  return { items: /** @type {JsonObject} */ (unmask(masks, parse(json.text))), losesOrder: json.isReordered };
 }
 
 /** @param {Draft} draft @returns {Step} */
@@ -42,18 +45,20 @@ function writing(draft) {
   const { seen, format, edition } = draft;
   return {
     body: (form) => [
-      editor('items', t('Items as {format}', { format: format.toUpperCase() }), draft.text, { edition }),
+      lineEditor('items', t('Items as {format}', { format: format.toUpperCase() }), draft.text, { edition }),
       switches(draft, form),
-      format === 'yaml' && h('p.muted', {}, t('Comments and the order of items are not kept.')),
+      format === 'yaml' &&
+        h('p.muted', {}, seen.keepsOrder ? t('Comments are not kept.') : t('Comments and the order of items are not kept.')),
       draft.isSecret && !isRevealed() && h('p.muted', {}, t('A secret keeps its value unless you replace its mask.')),
       signature(),
     ],
     verb: t('Review changes'),
     run: async (field) => {
       const text = field('items');
-      return review(seen, await itemsOf(draft, text), (now, items) =>
-        now === seen ? writing({ ...draft, text }) : start(now, items, format),
-      );
+      const { items, losesOrder } = await itemsOf(draft, text);
+      return review(seen, items, (now, merged) => (now === seen ? writing({ ...draft, text }) : start(now, merged, format)), {
+        losesOrder,
+      });
     },
   };
 }
@@ -62,7 +67,7 @@ function writing(draft) {
 function switches(draft, { field, go }) {
   const rewrite = (/** @type {string} */ format, /** @type {() => void} */ change) => () =>
     go(async () => {
-      const items = await itemsOf(draft, field('items').trim() ? field('items') : '{}');
+      const { items } = await itemsOf(draft, field('items').trim() ? field('items') : '{}');
       change();
       return start(draft.seen, items, format);
     });

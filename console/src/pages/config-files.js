@@ -4,23 +4,24 @@ import { send, unanswered } from '../lib/api.js';
 import { shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { t } from '../lib/i18n.js';
-import { adopt, overlay } from '../lib/items.js';
-import { parse } from '../lib/json.js';
+import { adopt, arrange, overlay } from '../lib/items.js';
+import { objectOf, parse } from '../lib/json.js';
 import { Masks } from '../lib/secrets.js';
 import { path, url } from '../lib/url.js';
-import { ask, editor, input, select, shortInput, warning } from '../ui/dialog.js';
+import { ask, input, select, shortInput, warning } from '../ui/dialog.js';
 import { download } from '../ui/download.js';
+import { lineEditor } from '../ui/line-editor.js';
 import { FORMATS, checkName, convert, explain, unmask } from './config-forms.js';
 import { MISSING, newest, review } from './config-publish.js';
 
 /** @import { Child } from '../lib/dom.js' */
 /** @import { JsonObject } from '../lib/json.js' */
 /** @import { Field, Form, Step } from '../ui/dialog.js' */
-/** @import { Seen } from './config-publish.js' */
+/** @import { Details, Seen } from './config-publish.js' */
 
 export function create() {
   const name = () => shortInput('name', t('Name of the set'), { required: true });
-  askForItems(t('New set'), name, async (field, read) => {
+  askForItems(t('New set'), name, false, async (field, read) => {
     if (/\/|^\.\.?$/.test(field('name'))) throw new Error(t('The name of a set must not contain a slash, or be "." or "..".'));
     const seen = await newest(checkName(field('name')));
     if (seen.tag !== MISSING) throw new Error(t('This set exists already.'));
@@ -28,26 +29,28 @@ export function create() {
   });
 }
 
-/** @param {string} name */
-export function importFile(name) {
+/** @param {Seen} set */
+export function importFile({ name, keepsOrder }) {
   const mode = () =>
     select('mode', t('Items that are not in the file'), Object.entries({ keep: t('Keep them'), remove: t('Remove them') }));
-  askForItems(t('Import into {name}', { name: shown(name) }), mode, async (field, read) => {
+  askForItems(t('Import into {name}', { name: shown(name) }), mode, Boolean(keepsOrder), async (field, read) => {
     const seen = await newest(name);
     const items = await read(seen);
     if (Object.keys(items).length === 0) throw new Error(t('The file contains no items.'));
+    if (field('mode') === 'keep') return [seen, arrange(overlay(seen.items, items), seen.items, items)];
     // As in `tenure config import`, the set keeps its parent.
-    return [seen, field('mode') === 'keep' ? overlay(seen.items, items) : { ...adopt({}, seen.items, ['extends']), ...items }];
+    const parent = 'extends' in items ? {} : adopt({}, seen.items, ['extends']);
+    return [seen, objectOf([...Object.entries(items), ...Object.entries(parent)])];
   });
 }
 
 /**
  * Asks for a file or a text. The content of a file appears only in the diff, where its secrets are masked.
- * @param {string} title @param {() => Child} firstField
+ * @param {string} title @param {() => Child} firstField @param {boolean} keepsOrder
  * @param {(field: Field, read: (seen: Seen) => Promise<JsonObject>) => Promise<[Seen, JsonObject]>} prepare
  *   Returns the set and its new items.
  */
-function askForItems(title, firstField, prepare) {
+function askForItems(title, firstField, keepsOrder, prepare) {
   /** @type {File | undefined} */
   let file;
   const oninput = (/** @type {{target: HTMLInputElement & {form: HTMLFormElement}}} */ { target }) => {
@@ -68,7 +71,13 @@ function askForItems(title, firstField, prepare) {
       firstField(),
       input('file', t('File'), { type: 'file', oninput }),
       select('format', t('Format'), FORMATS),
-      !file && editor('items', t('Or type the items here'), '', { rows: 10 }),
+      select(
+        'order',
+        t('Order of the items'),
+        Object.entries({ sort: t('Sort by name'), keep: t('Keep the order') }),
+        keepsOrder ? 'keep' : 'sort',
+      ),
+      !file && lineEditor('items', t('Or type the items here'), '', { rows: 10 }),
       field('format') === 'yaml' &&
         (file || /^---/m.test(field('items'))) &&
         input('document', t('Number of the document, if the file has several'), { type: 'number' }),
@@ -78,13 +87,21 @@ function askForItems(title, firstField, prepare) {
     body: null,
     verb: t('Review changes'),
     run: async (field) => {
+      /** @type {Details} */
+      const details = { keepOrder: field('order') === 'keep' };
       const read = async (/** @type {Seen} */ { name, items }) => {
         if (!file && !field('items').trim()) return {};
         const body = file ? await file.arrayBuffer().catch(unreadable) : field('items');
-        const json = await convert(name, body, { format: field('format'), convert: 'json', document: field('document') });
-        return /** @type {JsonObject} */ (unmask(new Masks(items), parse(json)));
+        const json = await convert(name, body, {
+          format: field('format'),
+          convert: 'json',
+          document: field('document'),
+          keep_order: details.keepOrder,
+        });
+        details.losesOrder = json.isReordered;
+        return /** @type {JsonObject} */ (unmask(new Masks(items), parse(json.text)));
       };
-      return review(...(await prepare(field, read)), () => first);
+      return review(...(await prepare(field, read)), () => first, details);
     },
   };
   ask(title, first, { isWide: true, shared: (form, step) => fields(form, step !== first) });

@@ -87,6 +87,9 @@ export function overrideWarnings(set, changes) {
   return hidden.map(({ item }) => warning(t('{item} is overridden. The change applies when the override ends.', { item: shown(item) })));
 }
 
+/** @param {boolean} isReordered */
+export const orderWarning = (isReordered) => isReordered && warning(t('The order of the items changes.'));
+
 /** A mask hides the space or line break that was pasted with a password. @param {Change[]} changes */
 export function spaceWarnings(changes) {
   const isPadded = (/** @type {string} */ text) => text !== text.trim() && !text.trim().includes('\n');
@@ -106,8 +109,8 @@ export const explain = (sentences) => (refusal) => {
 };
 
 /**
- * Lets the agent convert a file.
- * @param {string} set @param {BodyInit} body @param {{format: string, convert: string, document?: string}} how
+ * Lets the agent convert a file. `isReordered` says that the result does not have the order of the file.
+ * @param {string} set @param {BodyInit} body @param {{format: string, convert: string, document?: string, keep_order?: boolean}} how
  */
 export async function convert(set, body, how) {
   // An older agent behind the same address would publish the body. No set has this revision.
@@ -117,5 +120,5 @@ export async function convert(set, body, how) {
     const line = /\bline (\d+)/.exec(refusal.message)?.[1];
     return explain({ 400: line ? t('Line {line} has an error.', { line }) : t('The text must contain names with values.') })(refusal);
   });
-  return response.text().catch(unanswered);
+  return { text: await response.text().catch(unanswered), isReordered: response.headers.has('Tenure-Reordered') };
 }

@@ -4,14 +4,14 @@ import { get, send } from '../lib/api.js';
 import { shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { t } from '../lib/i18n.js';
-import { adopt, diff, isWithin, leaves } from '../lib/items.js';
+import { adopt, diff, isReordered, isWithin, leaves } from '../lib/items.js';
 import { read } from '../lib/live.js';
 import { memo } from '../lib/memo.js';
 import { path, url } from '../lib/url.js';
 import { ask, askWhenReady, select } from '../ui/dialog.js';
 import { changes } from '../ui/diff.js';
 import { badge, button, data, time } from '../ui/parts.js';
-import { explain, overrideWarnings, signature, signed } from './config-forms.js';
+import { explain, orderWarning, overrideWarnings, signature, signed } from './config-forms.js';
 import { MISSING, newest } from './config-publish.js';
 
 /** @import { JsonObject } from '../lib/json.js' */
@@ -19,6 +19,7 @@ import { MISSING, newest } from './config-publish.js';
 /** @import { Step } from '../ui/dialog.js' */
 /** @import { Seen } from './config-publish.js' */
 /** @typedef {import('../lib/model.js').Version & {forgotten?: string[]}} Version */
+/** @typedef {Pick<Version, 'version' | 'items' | 'forgotten'>} Content */
 
 /** How many versions the history keeps. */
 const KEPT = 100;
@@ -27,7 +28,7 @@ const KEPT = 100;
 const label = (number) => t('Version {number}', { number });
 
 /** What publishing a version again changes in these items. Items that were removed from the history keep their value. */
-const rollbackChanges = memo((/** @type {Version} */ { items, forgotten = [] }) =>
+const rollbackChanges = memo((/** @type {Content} */ { items, forgotten = [] }) =>
   memo((/** @type {JsonObject} */ current) => {
     const kept = [...leaves(current).keys()].filter((item) => forgotten.some((name) => isWithin(item, name)));
     return diff(current, adopt(items ?? {}, current, kept));
@@ -74,6 +75,7 @@ export function versions(seen, rows, { last, hasOlder, mayAct }) {
       { 'data-key': version.version },
       h('div.inline', {}, h('strong.grow', {}, of, ' ', isCurrent && badge('good', t('current'))), items && !isCurrent && actions),
       h('div.muted', {}, time(version.published_at_unix_ms), ' · ', by),
+      items && isReordered(rows[place + 1]?.items ?? {}, items) && h('p.muted', {}, t('The order of the items changes.')),
       changed ? changes(changed) : h('p.muted', {}, items ? unknown : t('The set was deleted.')),
     );
   };
@@ -90,14 +92,15 @@ function compare(name, version) {
   };
   /** @param {number} last @param {string} from @param {string} to @returns {Promise<Step>} */
   const step = async (last, from, to) => {
-    const changed = diff(...(await Promise.all([itemsAt(from), itemsAt(to)])));
+    const both = await Promise.all([itemsAt(from), itemsAt(to)]);
+    const changed = diff(...both);
     const numbers = Array.from({ length: Math.min(last, KEPT) }, (_, age) => [String(last - age), label(last - age)]);
     const choices = [['now', t('Current items')], ...numbers];
     return {
       body: ({ field }) => [
         select('from', t('Old version'), choices, from),
         select('to', t('New version'), choices, to),
-        (field('from') || from) === from && (field('to') || to) === to && changes(changed),
+        (field('from') || from) === from && (field('to') || to) === to && [orderWarning(isReordered(...both)), changes(changed)],
       ],
       verb: t('Compare'),
       run: (field) => step(last, field('from'), field('to')),
@@ -109,12 +112,17 @@ function compare(name, version) {
   askWhenReady(t('Compare versions of {name}', { name: shown(name) }), first, { isReadOnly: true });
 }
 
-/** @param {Seen} first @param {Version} old */
-function rollBack(first, old) {
+/** @param {Seen} first @param {Content} old */
+export function rollBack(first, old) {
   const { version } = old;
   /** @param {Seen} seen @returns {Step} */
   const step = (seen) => ({
-    body: () => [overrideWarnings(seen.name, rollbackChanges(old)(seen.items)), changes(rollbackChanges(old)(seen.items)), signature()],
+    body: () => [
+      orderWarning(isReordered(seen.items, old.items ?? {})),
+      seen.tag !== MISSING && overrideWarnings(seen.name, rollbackChanges(old)(seen.items)),
+      changes(rollbackChanges(old)(seen.items)),
+      signature(),
+    ],
     verb: t('Roll back'),
     ifChanged: [t('Compare with the newest version'), async () => step(await newest(seen.name))],
     run: async (field) => {

@@ -3,26 +3,45 @@
 import { Refusal, find, get, send } from '../lib/api.js';
 import { shown } from '../lib/bytes.js';
 import { count, t } from '../lib/i18n.js';
-import { diff, merge } from '../lib/items.js';
+import { arrange, diff, isReordered, merge } from '../lib/items.js';
 import { href, path, url } from '../lib/url.js';
 import { warning } from '../ui/dialog.js';
 import { changes } from '../ui/diff.js';
-import { explain, overrideWarnings, signature, signed, spaceWarnings, typeWarnings } from './config-forms.js';
+import { explain, orderWarning, overrideWarnings, signature, signed, spaceWarnings, typeWarnings } from './config-forms.js';
 
 /** @import { JsonObject } from '../lib/json.js' */
 /** @import { Step } from '../ui/dialog.js' */
-/** @typedef {{name: string, items: JsonObject, tag: string, isDamaged?: boolean}} Seen The set's own items, with their ETag. */
+
+/**
+ * The set's own items, with their ETag.
+ * @typedef {{name: string, items: JsonObject, tag: string, isDamaged?: boolean, keepsOrder?: boolean}} Seen
+ */
+
+/**
+ * @typedef {object} Details
+ * @property {boolean} [keepOrder] Without it, the set keeps its order if it does so now.
+ * @property {boolean} [losesOrder] The items are not in the order of the user's text.
+ * @property {string[]} [conflicts] Only after a conflict.
+ */
 
 /** The tag of a set that does not exist. */
 export const MISSING = '0';
 
 const ATTEMPTS_MAX = 5;
 
+/** @param {string} name @param {JsonObject} items @param {Headers} [headers] @returns {Seen} */
+export const seenOf = (name, items, headers) => ({
+  name,
+  items,
+  tag: headers?.get('ETag') ?? MISSING,
+  keepsOrder: headers?.has('Tenure-Keeps-Order'),
+});
+
 /** @param {string} name @returns {Promise<Seen>} */
 export async function newest(name) {
   try {
     const found = await find(path`config/${name}?own`);
-    return { name, items: found?.data ?? {}, tag: found?.headers.get('ETag') ?? MISSING };
+    return seenOf(name, found?.data ?? {}, found?.headers);
   } catch (error) {
     if (!(error instanceof Refusal && error.status === 409)) throw error;
     const { data } = await get(url('key', { key: `/config/${name}` }));
@@ -30,25 +49,31 @@ export async function newest(name) {
   }
 }
 
-/** Applies the user's changes to the newest version. @param {Seen} seen @param {JsonObject} items */
-async function rebase(seen, items) {
+/** Applies the user's changes to the newest version. @param {Seen} seen @param {JsonObject} items @param {boolean} [keepOrder] */
+async function rebase(seen, items, keepOrder) {
   const now = await newest(seen.name);
   const isGone = now.tag === MISSING || now.isDamaged;
   const merged = isGone ? { items, conflicts: [] } : merge(seen.items, items, now.items);
-  return { now, ...merged, isClean: !isGone && seen.tag !== MISSING && merged.conflicts.length === 0 };
+  const hasMoved = (keepOrder ?? seen.keepsOrder) && isReordered(items, merge(seen.items, items, seen.items).items);
+  if (hasMoved) merged.items = arrange(merged.items, now.items, items);
+  const haveBothMoved = hasMoved && (isReordered(seen.items, now.items) || seen.keepsOrder !== now.keepsOrder);
+  return { now, ...merged, isClean: !isGone && !haveBothMoved && seen.tag !== MISSING && merged.conflicts.length === 0 };
 }
 
 /**
  * Returns the new version, or `null` if nothing has changed.
- * @param {Seen} seen @param {JsonObject} items @param {ReturnType<typeof signed>} by
+ * @param {Seen} seen @param {JsonObject} items @param {ReturnType<typeof signed>} by @param {boolean} [keepOrder]
  */
-async function publish(seen, items, by) {
+async function publish(seen, items, by, keepOrder) {
   for (let attempt = 1; ; attempt++) {
     try {
-      const response = await send('PUT', url(path`config/${seen.name}`, by), { json: items, revision: seen.tag });
+      const response = await send('PUT', url(path`config/${seen.name}`, { ...by, keep_order: keepOrder?.toString() }), {
+        json: items,
+        revision: seen.tag,
+      });
       return (await response.json()).version;
     } catch (error) {
-      const next = error instanceof Refusal && error.status === 412 && attempt < ATTEMPTS_MAX && (await rebase(seen, items));
+      const next = error instanceof Refusal && error.status === 412 && attempt < ATTEMPTS_MAX && (await rebase(seen, items, keepOrder));
       if (!next || !next.isClean) throw error;
       [seen, items] = [next.now, next.items];
     }
@@ -59,10 +84,11 @@ async function publish(seen, items, by) {
  * The last step of each edit.
  * @param {Seen} seen @param {JsonObject} items
  * @param {(seen: Seen, items: JsonObject) => Promise<Step> | Step} [back] After a conflict, it gets the merged items.
- * @param {string[]} [conflicts] Only after a conflict.
+ * @param {Details} [details]
  * @returns {Step}
  */
-export function review(seen, items, back, conflicts) {
+export function review(seen, items, back, details = {}) {
+  const { keepOrder, losesOrder, conflicts } = details;
   const all = diff(seen.items, items);
   const removed = all.filter(({ now }) => now === undefined).length;
   return {
@@ -72,6 +98,11 @@ export function review(seen, items, back, conflicts) {
         conflicts.length > 0 &&
         warning(t('Publishing replaces the newer changes to: {items}', { items: conflicts.map(shown).join(', ') })),
       removed > 0 && warning(t('Items that will be removed: {count}', { count: count(removed) })),
+      losesOrder &&
+        warning(
+          t('The items lose the order of your text, and comments are dropped. If the order matters, import it with "Keep the order".'),
+        ),
+      orderWarning(Boolean(keepOrder || seen.keepsOrder) && isReordered(seen.items, items)),
       typeWarnings(all),
       spaceWarnings(all),
       seen.tag !== MISSING && overrideWarnings(seen.name, all),
@@ -82,11 +113,11 @@ export function review(seen, items, back, conflicts) {
     other: back && [t('Back'), () => back(seen, items)],
     ifChanged: [
       t('Compare with the newest version'),
-      () => rebase(seen, items).then((next) => review(next.now, next.items, back, next.conflicts)),
+      () => rebase(seen, items, keepOrder).then((next) => review(next.now, next.items, back, { ...details, conflicts: next.conflicts })),
     ],
     run: async (field) => {
       const refused = explain({ 400: t('The set cannot be published.'), 409: t('The set cannot extend the set that "extends" names.') });
-      const version = await publish(seen, items, signed(field)).catch(refused);
+      const version = await publish(seen, items, signed(field), keepOrder).catch(refused);
       if (seen.tag === MISSING) location.hash = href('set', { name: seen.name });
       return version ? t('The set was published.') : t('No item changes.');
     },

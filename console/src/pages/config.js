@@ -16,11 +16,13 @@ import { badge, button, data, empty, filter, link, none, panel } from '../ui/par
 import { revealButton } from '../ui/reveal.js';
 import { list, loaded, table } from '../ui/table.js';
 import { editItem, endOverride, override } from './config-actions.js';
+import { deletedSets } from './config-deleted.js';
 import { edit } from './config-editor.js';
 import { create, exportFile, importFile } from './config-files.js';
 import { readOverrides, user } from './config-forms.js';
 import { remove, skipsHistory, versions } from './config-history.js';
-import { MISSING } from './config-publish.js';
+import { overrideHistory, readOverrideHistory } from './config-overrides.js';
+import { MISSING, seenOf } from './config-publish.js';
 
 /** @import { Leaf } from '../lib/items.js' */
 /** @import { JsonObject } from '../lib/json.js' */
@@ -60,7 +62,10 @@ export function sets(view) {
     title: t('Configuration'),
     actions: may() && button(t('New set'), create, { kind: 'primary' }),
     command: 'tenure config ls',
-    body: panel(null, h('div.toolbar', {}, filter(view, 'prefix', t('Name begins with…'))), list(live, view, ifEmpty, setTable)),
+    body: [
+      panel(null, h('div.toolbar', {}, filter(view, 'prefix', t('Name begins with…'))), list(live, view, ifEmpty, setTable)),
+      deletedSets(prefix),
+    ],
   };
 }
 
@@ -76,7 +81,10 @@ export function set(view) {
   if (may()) user();
   const last = page ? undefined : history.data?.[0];
   const context = { last, hasOlder: history.headers.has('Tenure-Next-Page'), mayAct: may() };
-  const showsSecrets = [all.data, seen?.items, ...(history.data ?? []).map((one) => one.items)].some((items) => items && isSecret(items));
+  const past = readOverrideHistory(name);
+  const showsSecrets =
+    past?.overrides.some(({ item, value = null }) => hasSecrets(item, value)) ||
+    [all.data, seen?.items, ...(history.data ?? []).map((one) => one.items)].some((items) => items && isSecret(items));
   const parent = seen?.items.extends;
   return {
     title: shown(name),
@@ -96,6 +104,7 @@ export function set(view) {
           t('History'),
           list(history, view, null, (rows) => versions(seen, rows, context)),
         ),
+      past && overrideHistory(past),
     ],
   };
 }
@@ -108,7 +117,7 @@ function readOwn(name) {
   /** @type {Live<JsonObject>} */
   const own = read(path`config/${name}?own`, CONFIG);
   if (own.error?.status === 404) return { name, items: {}, tag: MISSING };
-  if (own.error?.status !== 409) return own.data && { name, items: own.data, tag: own.headers.get('ETag') ?? MISSING };
+  if (own.error?.status !== 409) return own.data && seenOf(name, own.data, own.headers);
   /** @type {Live<Key>} */
   const key = read(url('key', { key: `/config/${name}` }), CONFIG);
   return key.data && { name, items: {}, tag: String(key.data.mod_revision), isDamaged: true };
@@ -119,7 +128,7 @@ function actions(seen, all, last) {
   return [
     all && button(t('Export'), () => exportFile(seen.name, isSecret(all))),
     may() && [
-      button(t('Import'), () => importFile(seen.name)),
+      button(t('Import'), () => importFile(seen)),
       seen.tag !== MISSING && button(t('Delete'), () => remove(seen), { kind: 'danger' }),
       button(t('Edit'), () => edit(seen, (seen.isDamaged && last?.items) || seen.items), { kind: 'primary' }),
     ],

@@ -14,6 +14,8 @@
 //!
 //! If you are logged in, add your name as `"user"`.
 //!
+//! A tab after the JSON of a set says that the set keeps the [order](Order) of its names. Its versions have `"keeps_order": true`.
+//!
 //! To see all changes, watch the set, the prefix of its overrides, and the keys of the sets that it extends.
 //!
 //! ```no_run
@@ -33,37 +35,42 @@
 
 mod complete;
 mod direct_edit;
+mod document;
 mod error;
 pub mod files;
 mod history;
 pub mod items;
 pub(crate) mod keys;
+mod list;
+mod order;
 mod overrides;
 mod permissions;
 mod reader;
+pub mod secrets;
 mod tree;
 
-use std::{
-    collections::HashMap,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, kv::records, mvccpb::KeyValue};
+use tenure_client::{Client, Compare, Delete, Get, KeyRange, Put, Txn, kv::records};
 
 pub use complete::{Complete, EXTENDS, Layer, Origins, Override};
 pub use direct_edit::DirectEdit;
+pub use document::Document;
 pub use error::ConfigError;
 pub use history::HistoryEntry;
+pub use list::{Deleted, Listed};
+pub use order::{Order, Ordered};
 pub use overrides::Expired;
 pub use permissions::key_ranges;
 pub use reader::{Latest, Reader};
 
 use self::{
     complete::parse,
+    document::stored_order,
     items::{Items, assign, each_leaf, find, get, remove},
-    keys::{NEW, PREFIXES, history_key, overrides_key, set_key, version_key},
+    keys::{history_key, overrides_key, set_key, version_key},
 };
 use crate::names;
 
@@ -124,21 +131,10 @@ pub struct Version {
     pub forgotten: Vec<String>,
 }
 
-/// A set in the list of all sets.
-#[derive(Debug, Clone, Serialize)]
-pub struct Listed {
-    /// The name of the set.
-    pub set: String,
-    /// The newest version in the history. 0 if there is none, because the set was written by another program.
-    pub version: u64,
-    /// The number of overrides that apply. Overrides of removed items do not count.
-    pub overrides: usize,
-}
-
 /// The stored state of a set, which is read before each change.
 struct Stored {
     /// An error if another program has damaged the set.
-    items: Result<Option<Items>, ConfigError>,
+    document: Result<Option<Document>, ConfigError>,
     mod_revision: i64,
     /// Whether one transaction has written the key and a version. That rules out a [`DirectEdit`].
     is_published: bool,
@@ -160,61 +156,6 @@ impl ConfigSet {
         ConfigSet { expected_revision: Some(revision), ..self }
     }
 
-    /// Lists all sets, each with its newest version and its number of overrides.
-    pub async fn list(client: &Client) -> Result<Vec<Listed>, ConfigError> {
-        ConfigSet::list_from(client, "", "", 0).await
-    }
-
-    /// Up to `limit` sets (0: all) whose names have this prefix, starting with the name `first`.
-    pub(crate) async fn list_from(
-        client: &Client,
-        prefix: &str,
-        first: &str,
-        limit: usize,
-    ) -> Result<Vec<Listed>, ConfigError> {
-        let names = |keys: &[KeyValue], place: usize| -> Vec<String> {
-            keys.iter()
-                .map(|kv| String::from_utf8_lossy(&kv.key[PREFIXES[place].len()..]).into_owned())
-                .collect()
-        };
-        let keys = KeyRange::between(set_key(first.max(prefix)), KeyRange::prefix(set_key(prefix)).range_end);
-        let found = client.get(Get::new(keys).keys_only().limit(limit as i64)).await?;
-        let sets = names(&found.kvs, 0);
-        // Keys are not in the order of their sets: `a-b/` comes before `a/`.
-        let folders = sets.iter().map(|set| format!("{set}/"));
-        let (Some(low), Some(high)) = (folders.clone().min(), folders.max()) else { return Ok(Vec::new()) };
-        let read = PREFIXES[1..].iter().fold(Txn::new(), |txn, prefix| {
-            let end = KeyRange::prefix(format!("{prefix}{high}")).range_end;
-            txn.then(Get::new(KeyRange::between(format!("{prefix}{low}"), end)).keys_only())
-        });
-        let response = client.txn(read).await?;
-        let versions = names(records(&response, 0), 1);
-        let overrides = names(records(&response, 1), 2);
-        let (mut newest, mut counts) = (HashMap::<_, u64>::new(), HashMap::<_, usize>::new());
-        for (set, version) in versions.iter().filter_map(|name| name.split_once('/')) {
-            let newest = newest.entry(set).or_default();
-            *newest = version.parse().unwrap_or(0).max(*newest);
-        }
-        for (set, item) in overrides.iter().filter_map(|name| name.split_once('/')) {
-            *counts.entry(set).or_default() += usize::from(!item.starts_with(NEW));
-        }
-        let sets = sets.into_iter().map(|set| Listed {
-            version: newest.get(set.as_str()).copied().unwrap_or(0),
-            overrides: counts.get(set.as_str()).copied().unwrap_or(0),
-            set,
-        });
-        let mut sets: Vec<_> = sets.collect();
-        for listed in sets.iter_mut().filter(|listed| listed.overrides > 0) {
-            match Complete::read(client, vec![listed.set.clone()]).await {
-                Ok(complete) => listed.overrides = complete.own_override_count(),
-                Err(ConfigError::Client(error)) => return Err(error.into()),
-                // Its items are unknown, so all overrides count.
-                Err(_) => {}
-            }
-        }
-        Ok(sets)
-    }
-
     /// The name of the set.
     pub fn name(&self) -> &str {
         &self.name
@@ -225,6 +166,11 @@ impl ConfigSet {
         Complete::read(&self.client, vec![self.name.clone()]).await
     }
 
+    /// Like [`ConfigSet::read`], but also returns the order of [`Complete::items`].
+    pub async fn read_ordered(&self) -> Result<(Complete, Order), ConfigError> {
+        Complete::read_ordered(&self.client, vec![self.name.clone()]).await
+    }
+
     /// Reads only the items that are stored in this set, including the item `extends`.
     pub async fn own(&self) -> Result<Items, ConfigError> {
         Ok(self.own_with_revision().await?.0)
@@ -232,8 +178,13 @@ impl ConfigSet {
 
     /// Like [`ConfigSet::own`], but also returns the revision for [`ConfigSet::if_unchanged`].
     pub async fn own_with_revision(&self) -> Result<(Items, i64), ConfigError> {
-        let Stored { items, mod_revision, .. } = self.stored().await?;
-        Ok((items?.ok_or_else(|| ConfigError::NoSet(self.name.clone()))?, mod_revision))
+        self.own_document().await.map(|(document, revision)| (document.items, revision))
+    }
+
+    /// Like [`ConfigSet::own_with_revision`], with the order of the items.
+    pub async fn own_document(&self) -> Result<(Document, i64), ConfigError> {
+        let Stored { document, mod_revision, .. } = self.stored().await?;
+        Ok((document?.ok_or_else(|| ConfigError::NoSet(self.name.clone()))?, mod_revision))
     }
 
     /// Publishes changes to several items at once. `null` removes an item.
@@ -286,15 +237,30 @@ impl ConfigSet {
         by: &Author,
         new: impl Fn(Result<Items, ConfigError>) -> Result<Items, ConfigError>,
     ) -> Result<Option<u64>, ConfigError> {
+        self.replace_document(by, move |old| {
+            let order = old.as_ref().map(|old| old.order.clone()).unwrap_or_default();
+            Ok(Document::new(new(old.map(|old| old.items))?, order))
+        })
+        .await
+    }
+
+    /// Like [`ConfigSet::replace`], but also replaces the order. A change of only the order is a new version.
+    pub async fn replace_document(
+        &self,
+        by: &Author,
+        new: impl Fn(Result<Document, ConfigError>) -> Result<Document, ConfigError>,
+    ) -> Result<Option<u64>, ConfigError> {
         let user = self.user().await?;
         loop {
             let mut stored = self.stored().await?;
-            let old = stored.items.as_ref().ok().and_then(Option::as_ref).map(encode);
-            let items = new(std::mem::replace(&mut stored.items, Ok(None)).map(Option::unwrap_or_default))?;
-            if old == Some(encode(&items)) && (stored.is_published || self.direct_edit().await?.is_none()) {
+            let old = stored.document.as_ref().ok().and_then(Option::as_ref).map(Document::encode);
+            let document =
+                new(std::mem::replace(&mut stored.document, Ok(None)).map(Option::unwrap_or_default))?;
+            if old == Some(document.encode()) && (stored.is_published || self.direct_edit().await?.is_none())
+            {
                 return Ok(None);
             }
-            let (txn, version) = self.checked_change(&stored, items, by, user.clone()).await?;
+            let (txn, version) = self.checked_change(&stored, document, by, user.clone()).await?;
             if self.client.txn(txn).await?.succeeded {
                 return Ok(Some(version));
             }
@@ -303,7 +269,8 @@ impl ConfigSet {
 
     /// Fails if these items cannot be published, for example because they are too large. It does not check the write permission.
     pub async fn check(&self, items: Items) -> Result<(), ConfigError> {
-        self.checked_change(&self.stored().await?, items, &Author::default(), None).await.map(drop)
+        let document = Document::new(items, Order::default());
+        self.checked_change(&self.stored().await?, document, &Author::default(), None).await.map(drop)
     }
 
     /// Publishes a value for one item, and returns the new version, or `None` if nothing changed. An item that this set already has or
@@ -382,9 +349,20 @@ impl ConfigSet {
 
     /// One version of the history.
     pub async fn at(&self, version: u64) -> Result<Version, ConfigError> {
+        Ok(self.entry_at(version).await?.version)
+    }
+
+    /// The items of a version with their order. Fails if the version is a deletion.
+    pub async fn document_at(&self, version: u64) -> Result<Document, ConfigError> {
+        let document = self.entry_at(version).await?.into_document();
+        document.ok_or_else(|| ConfigError::Deletion { set: self.name.clone(), version })
+    }
+
+    /// Like [`ConfigSet::at`], with the user and the order.
+    pub async fn entry_at(&self, version: u64) -> Result<HistoryEntry, ConfigError> {
         let found = self.client.get(Get::key(version_key(&self.name, version))).await?;
         match found.kvs.first() {
-            Some(kv) => Ok(self.entry(&kv.key, &kv.value)?.version),
+            Some(kv) => self.entry(&kv.key, &kv.value),
             None => {
                 let versions = self.stored().await?.versions;
                 Err(ConfigError::NoVersion { set: self.name.clone(), version, versions })
@@ -394,17 +372,21 @@ impl ConfigSet {
 
     /// Publishes the content of an old version again. Items that were removed from the history keep their current value.
     pub async fn roll_back(&self, version: u64, by: &Author) -> Result<Option<u64>, ConfigError> {
-        let Version { items, forgotten, .. } = self.at(version).await?;
+        let HistoryEntry { version: Version { items, forgotten, .. }, order, .. } =
+            self.entry_at(version).await?;
         let Some(old) = items else { return Err(ConfigError::Deletion { set: self.name.clone(), version }) };
-        self.replace(by, |current| {
-            let mut old = old.clone();
+        self.replace_document(by, |current| {
+            let mut new = Document::new(old.clone(), order.clone());
             let current = current.unwrap_or_default();
             for item in &forgotten {
-                if let (Some(path), Some(value)) = (find(&current, item), get(&current, item)) {
-                    assign(&mut old, &path, value.clone());
+                if let (Some(path), Some(value)) = (find(&current.items, item), get(&current.items, item)) {
+                    assign(&mut new.items, &path, value.clone());
                 }
             }
-            Ok(old)
+            if order.is_kept() && !forgotten.is_empty() {
+                new.order = Order::merged(&new.items, &[(&current.items, &current.order), (&old, &order)]);
+            }
+            Ok(new)
         })
         .await
     }
@@ -453,12 +435,9 @@ impl ConfigSet {
         let mod_revision = set.map_or(0, |kv| kv.mod_revision);
         self.check_revision(mod_revision)?;
         let is_published = records(&response, 1).iter().any(|kv| kv.create_revision == mod_revision);
-        Ok(Stored {
-            items: set.map(|kv| parse(&self.name, &kv.value)).transpose(),
-            mod_revision,
-            is_published,
-            versions,
-        })
+        let document =
+            set.map(|kv| Ok(Document::new(parse(&self.name, &kv.value)?, stored_order(&kv.value))));
+        Ok(Stored { document: document.transpose(), mod_revision, is_published, versions })
     }
 
     fn check_revision(&self, mod_revision: i64) -> Result<(), ConfigError> {
@@ -493,13 +472,13 @@ impl ConfigSet {
     async fn checked_change(
         &self,
         stored: &Stored,
-        items: Items,
+        document: Document,
         by: &Author,
         user: Option<String>,
     ) -> Result<(Txn, u64), ConfigError> {
         // Parsed items are large, so they are gone before the next wait.
-        let extends = items.get(EXTENDS).map(|parent| parent.as_str().map(str::to_owned));
-        let (mut txn, version) = self.change(Txn::new(), stored, Some(items), by, user)?;
+        let extends = document.items.get(EXTENDS).map(|parent| parent.as_str().map(str::to_owned));
+        let (mut txn, version) = self.change(Txn::new(), stored, Some(document), by, user)?;
         if let Some(parent) = extends {
             let parent = parent.ok_or_else(|| ConfigError::Extends(self.name.clone()))?;
             txn = self.parents(&parent).await?.unchanged(txn);
@@ -512,14 +491,15 @@ impl ConfigSet {
         &self,
         unchanged: Txn,
         stored: &Stored,
-        items: Option<Items>,
+        document: Option<Document>,
         by: &Author,
         user: Option<String>,
     ) -> Result<(Txn, u64), ConfigError> {
         let key = set_key(&self.name);
         let number = stored.versions.last().map_or(1, |last| last + 1);
         let version_key = |version| version_key(&self.name, version);
-        let value = items.as_ref().map(encode);
+        let value = document.as_ref().map(Document::encode);
+        let (items, order) = document.map(|document| (document.items, document.order)).unzip();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64);
         let version = Version {
             version: number,
@@ -528,13 +508,11 @@ impl ConfigSet {
             items,
             forgotten: Vec::new(),
         };
-        let version = encode(&HistoryEntry { version, user });
+        let version = encode(&HistoryEntry { version, user, order: order.unwrap_or_default() });
         let change = match value {
             Some(value) if value.len() > SET_BYTES_MAX => return Err(self.too_large(value.len())),
             // serde_json reserves some names, and limits nesting.
-            Some(value)
-                if !serde_json::from_slice::<Items>(&value).is_ok_and(|read| encode(&read) == value) =>
-            {
+            Some(value) if !Document::decode(&value).is_ok_and(|read| read.encode() == value) => {
                 return Err(ConfigError::Unreadable(self.name.clone()));
             }
             Some(value) => Txn::new().then(Put::new(key.clone(), value)),

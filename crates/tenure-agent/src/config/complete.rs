@@ -10,9 +10,11 @@ use tenure_client::{
 };
 
 use super::{
+    document::stored_order,
     error::ConfigError,
     items::{Items, assign, find, get, merge, typed},
     keys::{NEW, overrides_key, set_key},
+    order::Order,
 };
 
 /// The item with the name of the set that this one extends.
@@ -73,6 +75,14 @@ impl Complete {
     /// Reads the set `names[0]`. The other names are the sets that it extended at the last read; see [`Complete::names`]. If this chain
     /// is unchanged, one request is enough.
     pub async fn read(client: &Client, names: Vec<String>) -> Result<Complete, ConfigError> {
+        Ok(Complete::read_ordered(client, names).await?.0)
+    }
+
+    /// Also returns the order of [`Complete::items`]. It is no field, because programs may construct this type.
+    pub(super) async fn read_ordered(
+        client: &Client,
+        names: Vec<String>,
+    ) -> Result<(Complete, Order), ConfigError> {
         Complete::read_with(client, names, |set| Get::prefix(overrides_key(set, ""))).await
     }
 
@@ -82,13 +92,14 @@ impl Complete {
             Get::prefix(overrides_key(set, "")).count_only()
         })
         .await
+        .map(|(complete, _)| complete)
     }
 
     async fn read_with(
         client: &Client,
         mut names: Vec<String>,
         overrides: fn(&str) -> Get,
-    ) -> Result<Complete, ConfigError> {
+    ) -> Result<(Complete, Order), ConfigError> {
         let mut is_remembered = names.len() > 1;
         loop {
             let read = names
@@ -108,6 +119,7 @@ impl Complete {
             };
             let revision = response.header.as_ref().map_or(0, |header| header.revision);
             let mut layers = Vec::<Layer>::new();
+            let mut orders = Vec::new();
             let mut next = Some(names[0].clone());
             while let Some(name) = next.take() {
                 if layers.iter().any(|layer| layer.set == name) {
@@ -125,12 +137,24 @@ impl Complete {
                 let place = 2 * layers.len();
                 let (layer, extends) = layer(&name, layers.last(), &response, place)?;
                 layers.push(layer);
+                orders.extend(records(&response, place).first().map(|kv| stored_order(&kv.value)));
                 next = extends;
                 if next.is_none() {
-                    return Ok(Complete { revision, layers });
+                    let complete = Complete { revision, layers };
+                    let order = complete.order(&orders);
+                    return Ok((complete, order));
                 }
             }
         }
+    }
+
+    /// Merges the orders of the layers.
+    pub(super) fn order(&self, orders: &[Order]) -> Order {
+        if !orders.iter().any(Order::is_kept) {
+            return Order::default();
+        }
+        let layers: Vec<_> = self.layers.iter().map(|layer| &layer.items).zip(orders).rev().collect();
+        Order::merged(&self.items(), &layers)
     }
 
     /// Whether the cluster still has this content. It does not send the items again.

@@ -1,7 +1,7 @@
 //! Detects direct edits: writes to the key of a configuration set that added no version to its history, such as an `etcdctl put`.
 
 use super::{
-    ConfigError, ConfigSet, Stored,
+    ConfigError, ConfigSet, Document, Stored,
     items::{Items, find, remove},
 };
 
@@ -19,20 +19,23 @@ pub struct DirectEdit {
 impl ConfigSet {
     /// `None` if the key has the content of the newest version, or if there is no readable version to compare it with.
     pub async fn direct_edit(&self) -> Result<Option<DirectEdit>, ConfigError> {
-        let Stored { mut items, versions, .. } = self.stored().await?;
+        let Stored { mut document, versions, .. } = self.stored().await?;
         let Some(&after_version) = versions.last() else { return Ok(None) };
-        let newest = match self.at(after_version).await {
+        let newest = match self.entry_at(after_version).await {
             Err(ConfigError::Damaged { .. } | ConfigError::NoVersion { .. }) => return Ok(None),
             newest => newest?,
         };
-        if let Ok(Some(items)) = &mut items {
-            for item in &newest.forgotten {
+        if let Ok(Some(Document { items, .. })) = &mut document {
+            for item in &newest.version.forgotten {
                 if let Some(path) = find(items, item) {
                     remove(items, &path);
                 }
             }
         }
-        let is_same = items.as_ref().is_ok_and(|items| *items == newest.items);
+        let published = newest.into_document().as_ref().map(Document::encode);
+        let is_same =
+            document.as_ref().is_ok_and(|stored| stored.as_ref().map(Document::encode) == published);
+        let items = document.map(|stored| stored.map(|stored| stored.items));
         Ok((!is_same).then_some(DirectEdit { after_version, items }))
     }
 }

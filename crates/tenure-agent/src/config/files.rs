@@ -4,17 +4,19 @@
 mod docker;
 mod env;
 mod flat;
+mod nested;
 mod properties;
 mod toml;
 mod yaml;
 
 use std::{path::Path, str::FromStr};
 
-use serde_json::Value;
 use tenure_text::{decode, decode_verbatim};
 
 use super::{
+    document::Document,
     items::{Items, leaves},
+    order::Order,
     tree,
 };
 
@@ -53,16 +55,23 @@ impl FileFormat {
 
     /// Parses a file into items. For a YAML file with several documents, use [`read_yaml_document`].
     pub fn read(self, bytes: &[u8]) -> Result<Items, FileError> {
+        Ok(self.read_ordered(bytes, None)?.items)
+    }
+
+    /// Like [`FileFormat::read`], with the order of the file. `yaml_document` is as for [`read_yaml_document`].
+    pub fn read_ordered(self, bytes: &[u8], yaml_document: Option<usize>) -> Result<Document, FileError> {
         let text =
             if matches!(self, Self::Env | Self::Docker) { decode_verbatim(bytes) } else { decode(bytes) };
         let text = text.map_err(FileError)?;
         let items = match self {
-            _ if text.trim().is_empty() => Ok(Items::new()),
+            _ if text.trim().is_empty() && yaml_document.is_none() => Ok(Document::default()),
             Self::Env => env::read(&text),
             Self::Docker => docker::read(&text),
-            Self::Json => tree::from_json(&text).and_then(object),
-            Self::Yaml => yaml::read(&text, None).and_then(object),
-            Self::Toml => toml::read(&text).and_then(object),
+            Self::Json => {
+                tenure_text::json::read(&text).and_then(|root| nested::document(&root, tree::json_plain))
+            }
+            Self::Yaml => yaml::read(&text, yaml_document),
+            Self::Toml => toml::read(&text),
             Self::Properties => properties::read(&text),
         };
         // Parsers report a syntax error in a line that looks right.
@@ -74,15 +83,20 @@ impl FileFormat {
 
     /// Returns the items as the text of a file. Fails if the format cannot express a name or a value.
     pub fn write(self, items: &Items) -> Result<String, FileError> {
+        self.write_ordered(items, &Order::default())
+    }
+
+    /// Like [`FileFormat::write`], in this order. But TOML has the tables of an object after its other values.
+    pub fn write_ordered(self, items: &Items, order: &Order) -> Result<String, FileError> {
         let text = match self {
-            Self::Env => flat::write(items, flat::variable, env::line),
-            Self::Docker => flat::write(items, flat::variable, docker::line),
-            Self::Json => {
-                serde_json::to_string_pretty(items).map(|text| text + "\n").map_err(|error| error.to_string())
-            }
-            Self::Yaml => tenure_text::yaml::write(items).map_err(|error| error.to_string()),
-            Self::Toml => toml::write(items),
-            Self::Properties => flat::write(items, flat::same_name, properties::line),
+            Self::Env => flat::write(items, order, flat::variable, env::line),
+            Self::Docker => flat::write(items, order, flat::variable, docker::line),
+            Self::Json => serde_json::to_string_pretty(&order.apply(items))
+                .map(|text| text + "\n")
+                .map_err(|error| error.to_string()),
+            Self::Yaml => tenure_text::yaml::write(&order.apply(items)).map_err(|error| error.to_string()),
+            Self::Toml => toml::write(items, order),
+            Self::Properties => flat::write(items, order, flat::same_name, properties::line),
         };
         text.map_err(FileError)
     }
@@ -95,10 +109,15 @@ impl FileFormat {
     /// Finds the known items that the values of a flat file stand for: the variable `LOG_LEVEL` is `log.level` if there is such an item,
     /// and `workers=8` is a number if it was one. So an exported file can be imported again.
     pub fn restore(self, file: &Items, known: &Items) -> Items {
+        self.restore_ordered(Document::new(file.clone(), Order::default()), known).0.items
+    }
+
+    /// Like [`FileFormat::restore`], with the order. Also returns whether items have moved, because those of one object were apart.
+    pub fn restore_ordered(self, file: Document, known: &Items) -> (Document, bool) {
         match self {
-            Self::Env | Self::Docker => flat::restore(file, known, flat::variable),
-            Self::Properties => flat::restore(file, known, flat::same_name),
-            Self::Json | Self::Yaml | Self::Toml => file.clone(),
+            Self::Env | Self::Docker => flat::restore(&file.items, &file.order, known, flat::variable),
+            Self::Properties => flat::restore(&file.items, &file.order, known, flat::same_name),
+            Self::Json | Self::Yaml | Self::Toml => (file, false),
         }
     }
 }
@@ -121,23 +140,16 @@ impl FromStr for FileFormat {
 
 /// Reads one document of a YAML file. The first has the number 1.
 pub fn read_yaml_document(bytes: &[u8], number: usize) -> Result<Items, FileError> {
-    decode(bytes).and_then(|text| object(yaml::read(&text, Some(number))?)).map_err(FileError)
+    Ok(FileFormat::Yaml.read_ordered(bytes, Some(number))?.items)
 }
 
 /// The items of a YAML file with numbers that are stored as strings, such as `9.90`. `document` is as for [`read_yaml_document`].
 pub fn yaml_numbers_as_strings(bytes: &[u8], document: Option<usize>) -> Result<Vec<String>, FileError> {
     let text = decode(bytes).map_err(FileError)?;
-    let stored = yaml::read(&text, document).and_then(object).map_err(FileError)?;
-    let without = yaml::read_without_kept_numbers(&text, document).and_then(object).map_err(FileError)?;
-    let pairs = leaves(&stored).into_iter().zip(leaves(&without));
+    let stored = yaml::read(&text, document).map_err(FileError)?;
+    let without = yaml::read_without_kept_numbers(&text, document).map_err(FileError)?;
+    let pairs = leaves(&stored.items).into_iter().zip(leaves(&without.items));
     Ok(pairs.filter(|(stored, without)| stored != without).map(|((path, _), _)| path.join(".")).collect())
-}
-
-fn object(value: Value) -> Result<Items, String> {
-    match value {
-        Value::Object(items) => Ok(items),
-        _ => Err("the file must contain an object with names and values".to_owned()),
-    }
 }
 
 /// [`FileFormat::restore`] for variables.

@@ -1,19 +1,48 @@
 //! Reads the history of a configuration set, including the logged-in user who published each version.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer, ser::SerializeMap};
 use tenure_client::{ClientError, Get};
 
-use super::{ConfigError, ConfigSet, Version, keys::history_key};
+use super::{ConfigError, ConfigSet, Document, Order, Version, keys::history_key};
 
 /// An entry of the history of a set.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct HistoryEntry {
-    #[serde(flatten)]
     pub version: Version,
     /// The user who was logged in. Like the rest, the publishing program writes it, so only the audit log proves it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
+    /// The order of the version's items.
+    pub order: Order,
+}
+
+impl HistoryEntry {
+    /// The items with their order. `None` if this is the deletion of the set.
+    pub fn into_document(self) -> Option<Document> {
+        Some(Document::new(self.version.items?, self.order))
+    }
+}
+
+impl Serialize for HistoryEntry {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Version { version, published_at_unix_ms, by, items, forgotten } = &self.version;
+        let mut map = serializer.serialize_map(None)?;
+        map.serialize_entry("version", version)?;
+        map.serialize_entry("published_at_unix_ms", published_at_unix_ms)?;
+        map.serialize_entry("author", &by.author)?;
+        map.serialize_entry("note", &by.note)?;
+        map.serialize_entry("items", &items.as_ref().map(|items| self.order.apply(items)))?;
+        if !forgotten.is_empty() {
+            map.serialize_entry("forgotten", forgotten)?;
+        }
+        if let Some(user) = &self.user {
+            map.serialize_entry("user", user)?;
+        }
+        if self.order.is_kept() {
+            map.serialize_entry("keeps_order", &true)?;
+        }
+        map.end()
+    }
 }
 
 impl ConfigSet {
@@ -27,9 +56,11 @@ impl ConfigSet {
     }
 
     pub(super) fn entry(&self, key: &[u8], value: &[u8]) -> Result<HistoryEntry, ConfigError> {
-        #[derive(Deserialize)]
-        struct Login {
-            user: String,
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Details {
+            user: Option<String>,
+            keeps_order: bool,
         }
         let damaged =
             |why: String| ConfigError::Damaged { set: String::from_utf8_lossy(key).into_owned(), why };
@@ -39,7 +70,10 @@ impl ConfigSet {
             .ok()
             .and_then(|text| text.parse().ok());
         version.version = number.ok_or_else(|| damaged("the key must end with a number".to_owned()))?;
-        Ok(HistoryEntry { version, user: serde_json::from_slice(value).ok().map(|Login { user }| user) })
+        let Details { user, keeps_order } = serde_json::from_slice(value).unwrap_or_default();
+        let order =
+            keeps_order.then(|| Order::of_json(&String::from_utf8_lossy(value)).within("items").clone());
+        Ok(HistoryEntry { version, user, order: order.unwrap_or_default() })
     }
 
     /// The user for a new entry. The name in a token or a certificate is known only to the server, and etcd does not tell it.

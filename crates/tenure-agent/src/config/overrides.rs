@@ -91,6 +91,22 @@ impl ConfigSet {
         }
     }
 
+    /// Like [`ConfigSet::put_for`], but if the set does not exist, it first publishes it without items.
+    pub async fn create_and_put_for(
+        &self,
+        by: &Author,
+        item: &str,
+        value: &Value,
+        time: Duration,
+    ) -> Result<LeaseId, ConfigError> {
+        match self.put_for(by, item, value, time).await {
+            Err(ConfigError::NoSet(_)) => check_new_name(item).map_err(|why| invalid("item", item, why))?,
+            result => return result,
+        }
+        self.publish(by, |_| Ok(())).await?;
+        ConfigSet { expected_revision: None, ..self.clone() }.put_for(by, item, value, time).await
+    }
+
     /// Ends an override early. Then the item has its published value again, or is gone if it has none.
     pub async fn end_override(&self, item: &str) -> Result<(), ConfigError> {
         let deleted = self.client.delete(Delete::key(overrides_key(&self.name, item)).prev_kv()).await?;

@@ -18,7 +18,8 @@ use tokio::{
 };
 
 use super::{
-    Complete, ConfigError, ConfigSet,
+    Complete, ConfigError, ConfigSet, Document, Order,
+    document::{marked, stored_order},
     items::{Items, get},
     keys::{overrides_key, set_key},
 };
@@ -42,6 +43,7 @@ pub struct Reader {
 pub struct Latest {
     /// The items that apply, including inherited items and overrides.
     pub items: Arc<Items>,
+    pub(crate) order: Order,
     /// The revision at which it was read. 0 if it comes from a file.
     pub revision: i64,
     /// When the set itself was last published. 0 if that is unknown, or if it does not exist.
@@ -55,7 +57,28 @@ pub struct Latest {
 
 impl Latest {
     fn missing(revision: i64) -> Latest {
-        Latest { items: Arc::default(), revision, mod_revision: 0, changed_at: revision, behind: None }
+        Latest {
+            items: Arc::default(),
+            order: Order::default(),
+            revision,
+            mod_revision: 0,
+            changed_at: revision,
+            behind: None,
+        }
+    }
+
+    pub(crate) fn ordered(complete: &Complete, order: Order) -> Latest {
+        Latest { order, ..Latest::from(complete) }
+    }
+
+    /// The order of the items, if the set keeps one.
+    pub fn order(&self) -> &Order {
+        &self.order
+    }
+
+    /// Whether both have the same items in the same order.
+    pub fn has_same_content(&self, other: &Latest) -> bool {
+        self.items == other.items && self.order == other.order
     }
 
     /// The value of an item, such as `log.level`. A text such as `"8080"` is also a number, because variables are always texts.
@@ -110,12 +133,13 @@ impl ConfigSet {
     ///
     /// With `copy`, the last version is saved in this file. If the cluster is unreachable, the program can start with it.
     pub async fn follow(&self, copy: Option<&Path>) -> Result<Reader, ConfigError> {
-        let latest = match (self.read().await, copy) {
-            (Ok(complete), _) => Latest::from(&complete),
+        let latest = match (self.read_ordered().await, copy) {
+            (Ok((complete, order)), _) => Latest::ordered(&complete, order),
             (Err(error @ (ConfigError::Client(_) | ConfigError::ParentDenied { .. })), Some(file)) => {
-                let Ok((items, since)) = load(file) else { return Err(error) };
+                let Ok((Document { items, order }, since)) = load(file) else { return Err(error) };
                 Latest {
                     items: Arc::new(items),
+                    order,
                     revision: 0,
                     mod_revision: 0,
                     changed_at: 0,
@@ -131,9 +155,9 @@ impl ConfigSet {
     /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items.
     #[cfg(feature = "serve")]
     pub(crate) async fn mirror(&self) -> Result<Reader, ConfigError> {
-        let latest = match self.read().await {
+        let latest = match self.read_ordered().await {
             Err(ConfigError::NoSet(_)) => Latest::missing(0),
-            complete => Latest::from(&complete?),
+            read => read.map(|(complete, order)| Latest::ordered(&complete, order))?,
         };
         Ok(self.start_following(latest, None, true))
     }
@@ -162,7 +186,14 @@ impl From<&Complete> for Latest {
             .iter()
             .map(|layer| if layer.overrides.is_empty() { layer.mod_revision } else { revision });
         let changed_at = changes.max().unwrap_or(revision);
-        Latest { items: Arc::new(complete.items()), revision, mod_revision, changed_at, behind: None }
+        Latest {
+            items: Arc::new(complete.items()),
+            order: Order::default(),
+            revision,
+            mod_revision,
+            changed_at,
+            behind: None,
+        }
     }
 }
 
@@ -204,10 +235,11 @@ impl Follower {
     /// Reads the set, and returns when it must be read again.
     async fn update(&mut self) -> Result<(), ConfigError> {
         let mut checked_at = SystemTime::now();
-        let mut complete = match Complete::read(&self.set.client, self.names.clone()).await {
-            Err(ConfigError::NoSet(_)) if self.is_mirror => return self.while_missing().await,
-            complete => complete?,
-        };
+        let (mut complete, mut order) =
+            match Complete::read_ordered(&self.set.client, self.names.clone()).await {
+                Err(ConfigError::NoSet(_)) if self.is_mirror => return self.while_missing().await,
+                complete => complete?,
+            };
         let read_revision = complete.revision;
         if self.watches.is_empty() || self.names != complete.names() {
             self.names = complete.names();
@@ -216,7 +248,7 @@ impl Follower {
         loop {
             // Other data can have the same revisions. So a check counts only once the watches have lasted until the next one.
             self.confirmed_at = mem::replace(&mut checked_at, SystemTime::now());
-            self.publish(Latest::from(&complete)).await;
+            self.publish(Latest::ordered(&complete, order.clone())).await;
             let client = self.set.client.clone();
             let check = async {
                 sleep(CHECK_PAUSE).await;
@@ -224,9 +256,10 @@ impl Follower {
             };
             tokio::select! {
                 changed = self.changed_after(read_revision) => {
-                    if !changed?.is_some_and(|changed| complete.take_in(&changed)) {
+                    let Some(changed) = changed?.filter(|changed| complete.take_in(changed)) else {
                         return Ok(());
-                    }
+                    };
+                    order = complete.order(&[stored_order(&changed.value)]);
                 }
                 is_current = check => {
                     if !is_current? || self.latest.borrow().behind.is_some() {
@@ -257,7 +290,7 @@ impl Follower {
     async fn publish(&self, latest: Latest) {
         let old = self.latest.borrow().clone();
         let is_new = old.behind.is_some()
-            || old.items != latest.items
+            || !old.has_same_content(&latest)
             || self.is_mirror && old.mod_revision != latest.mod_revision;
         if is_new {
             save(self.copy.as_deref(), &latest).await;
@@ -309,7 +342,10 @@ impl Follower {
     async fn repair_copy(&self) {
         let Some(file) = &self.copy else { return };
         let latest = self.latest.borrow().clone();
-        if !load(file).is_ok_and(|(items, _)| items == *latest.items) {
+        let wanted = latest.order.apply(&*latest.items);
+        if !load(file)
+            .is_ok_and(|(saved, _)| saved.items == *latest.items && !saved.ordered().reorders(&wanted))
+        {
             save(Some(file), &latest).await;
         }
     }
@@ -334,8 +370,8 @@ impl Followed {
     }
 }
 
-fn load(file: &Path) -> io::Result<(Items, SystemTime)> {
-    Ok((serde_json::from_slice(&fs::read(file)?)?, fs::metadata(file)?.modified()?))
+fn load(file: &Path) -> io::Result<(Document, SystemTime)> {
+    Ok((Document::decode(&fs::read(file)?)?, fs::metadata(file)?.modified()?))
 }
 
 /// Saves the copy on another thread, because an fsync must not delay the program's other tasks, such as renewals.
@@ -343,8 +379,10 @@ async fn save(copy: Option<&Path>, latest: &Latest) {
     // The date of the file is the age of the copy, so items that may be outdated are not saved.
     let Some(file) = copy.filter(|_| latest.behind.is_none()) else { return };
     let path = file.to_owned();
-    let items = Arc::clone(&latest.items);
-    let saved = spawn_blocking(move || atomic_file::replace(&path, &serde_json::to_vec_pretty(&*items)?));
+    let Latest { items, order, .. } = latest.clone();
+    let saved = spawn_blocking(move || {
+        atomic_file::replace(&path, &marked(serde_json::to_vec_pretty(&order.apply(&*items))?, &order))
+    });
     if let Err(error) = saved.await.unwrap_or_else(|error| Err(error.into())) {
         tracing::warn!(%error, file = %file.display(), "cannot save the copy of the configuration");
     }

@@ -24,6 +24,7 @@ pub enum Config {
     Ls(ConfigLs),
     Get(ConfigGet),
     Set(ConfigSet),
+    Edit(ConfigEdit),
     #[command(alias = "del")]
     Rm(ConfigRm),
     History(ConfigHistory),
@@ -45,6 +46,14 @@ pub struct By {
     pub author: Option<String>,
 }
 
+/// Whether a set keeps the order of a file.
+#[derive(Debug, Args)]
+pub struct KeepOrder {
+    /// Keep the order of the items instead of sorting them. The set remembers this until you pass --keep-order=false
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub keep_order: Option<bool>,
+}
+
 /// Which items to read. By default, all that applications get.
 #[derive(Debug, Args)]
 pub struct Which {
@@ -60,8 +69,13 @@ pub struct Which {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure config ls")]
-pub struct ConfigLs {}
+  tenure config ls
+  tenure config ls --deleted")]
+pub struct ConfigLs {
+    /// List the deleted sets instead, each with the version that `config rollback` restores it from
+    #[arg(long)]
+    pub deleted: bool,
+}
 
 /// Print a set or one of its items
 ///
@@ -84,7 +98,8 @@ pub struct ConfigGet {
 
 /// Change an item, or set it for a limited time
 ///
-/// 8, true, null and other JSON are stored as such, and everything else as text. An item that is a text stays one.
+/// 8, true, null and other JSON are stored as such, and everything else as text. An item that is a text stays one. If the type of
+/// an item changes, a warning says so.
 ///
 /// With --for, the item keeps its published value and has this one until the time is over. An item that is not published exists only for
 /// this time. `tenure lease ls` shows when it is over, and `config rm --override` ends it early.
@@ -106,7 +121,7 @@ Examples:
   tenure config set shop extends common    # adds the items of the set common
   tenure config set shop motd < motd.txt   # reads the value from standard input")]
 pub struct ConfigSet {
-    /// Name of the set. Without --for, it is created if it does not exist
+    /// Name of the set. It is created if it does not exist
     pub set: String,
     /// Name of the item
     pub item: String,
@@ -120,9 +135,34 @@ pub struct ConfigSet {
     pub by: By,
 }
 
+/// Edit a set in your editor
+///
+/// It opens the set's own items in $VISUAL, $EDITOR or vi, and publishes them when the editor exits. Comments are not stored.
+///
+/// If the text is invalid, or somebody else has published in the meantime, nothing is published. Your text then stays in a file that only
+/// you can read.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure config edit shop
+  tenure config edit shop --format json -m \"the sale begins\"")]
+pub struct ConfigEdit {
+    /// Name of the set. It is created if it does not exist
+    pub set: String,
+    /// env, docker, json, yaml, toml or properties
+    #[arg(long, default_value = "yaml")]
+    pub format: FileFormat,
+    #[command(flatten)]
+    pub order: KeepOrder,
+    #[command(flatten)]
+    pub by: By,
+}
+
 /// Remove an item, an override or a whole set
 ///
-/// The history is kept, so `config rollback` can bring all items back.
+/// The history is kept, so `config rollback` can bring all items back. `config ls --deleted` lists the removed sets.
+///
+/// In scripts, put quotes around a variable with the item. Otherwise, an empty variable removes the whole set.
 ///
 /// A set cannot be removed while another set extends it.
 #[derive(Debug, Args)]
@@ -155,6 +195,7 @@ pub struct ConfigRm {
 Examples:
   tenure config history shop
   tenure config history shop -o json       # with all items
+  tenure config history shop --overrides
   tenure config history shop --expired
   tenure config history shop --forget db.password")]
 pub struct ConfigHistory {
@@ -166,6 +207,12 @@ pub struct ConfigHistory {
     /// List the items that were set with --for and whose time is over
     #[arg(long, conflicts_with = "forget")]
     pub expired: bool,
+    /// List all overrides with their values, also those that were ended early or still apply
+    #[arg(long, conflicts_with_all = ["forget", "expired"])]
+    pub overrides: bool,
+    /// Do not mask passwords and other secrets in the values of overrides
+    #[arg(long, requires = "overrides")]
+    pub show_secrets: bool,
 }
 
 /// Show what has changed in a set
@@ -205,6 +252,8 @@ pub struct ConfigRollback {
 /// It replaces all items of the set, but `extends` stays if the file does not contain it. If the meaning of a line is unclear,
 /// the file is refused and the set does not change. The names of added, changed and removed items are printed on standard error.
 ///
+/// Comments are dropped. Without --keep-order, items are sorted by name, and a warning says if that moves any.
+///
 /// Files can be in UTF-8, UTF-16 or UTF-32, with Unix or Windows line endings. Convert other encodings first, for example with `iconv -f
 /// latin1 -t utf-8`. If a name occurs twice, the last value wins in env, docker and properties. The other formats refuse it, even if one
 /// is nested and the other is dotted.
@@ -229,6 +278,7 @@ Examples:
   tenure config import shop shop.env
   tenure config import shop shop.env --dry-run
   tenure config import shop .env.production --merge
+  tenure config import gateway rules.yaml --keep-order
   tenure config import shop application.properties
   tenure config import shop application.yaml --document 2
   kubectl get configmap shop -o json | jq .data | tenure config import shop --format json")]
@@ -249,6 +299,8 @@ pub struct ConfigImport {
     /// Print the changes as `config diff` does, and publish nothing
     #[arg(long)]
     pub dry_run: bool,
+    #[command(flatten)]
+    pub order: KeepOrder,
     #[command(flatten)]
     pub by: By,
 }

@@ -2,7 +2,9 @@
 
 mod changes;
 mod cron;
+mod edit;
 mod files;
+mod order;
 mod readers;
 mod sets;
 mod watch;

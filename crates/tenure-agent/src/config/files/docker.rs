@@ -2,13 +2,13 @@
 
 use tenure_text::is_blank;
 
-use crate::config::items::Items;
+use crate::config::document::Document;
 
 /// The size of the buffer that Docker reads a line into.
 const LINE_BYTES_MAX: usize = 64 * 1024;
 
-pub fn read(text: &str) -> Result<Items, String> {
-    let mut items = Items::new();
+pub fn read(text: &str) -> Result<Document, String> {
+    let mut items = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim_start_matches(is_blank);
         if line.contains('\r') {
@@ -24,9 +24,9 @@ pub fn read(text: &str) -> Result<Items, String> {
         if name.is_empty() || name.contains(is_blank) {
             return Err(format!("line {number}: {name:?} is not a name"));
         }
-        items.insert(name.to_owned(), value.into());
+        items.push((name.to_owned(), value.into()));
     }
-    Ok(items)
+    Ok(Document::of_pairs(items))
 }
 
 pub fn line(name: &str, value: &str) -> Result<String, &'static str> {

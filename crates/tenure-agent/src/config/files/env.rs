@@ -6,13 +6,13 @@
 use tenure_text::{is_blank, unix_lines};
 
 use super::flat::is_variable;
-use crate::config::items::Items;
+use crate::config::document::Document;
 
 const UNCLOSED: &str = "the closing quote is missing";
 const BACKSLASH: &str = "programs read this backslash differently; put the value in single quotes";
 
-pub fn read(text: &str) -> Result<Items, String> {
-    let mut items = Items::new();
+pub fn read(text: &str) -> Result<Document, String> {
+    let mut items = Vec::new();
     let mut rest = text;
     let mut lines_end_with_cr = false;
     while !rest.is_empty() {
@@ -29,7 +29,7 @@ pub fn read(text: &str) -> Result<Items, String> {
         }
         items.extend(found.map(|(name, value)| (name, value.into())));
     }
-    Ok(items)
+    Ok(Document::of_pairs(items))
 }
 
 /// `None` for a comment or an empty line.

@@ -4,7 +4,11 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use crate::config::items::{Items, assign, leaves, plain, typed};
+use crate::config::{
+    document::Document,
+    items::{Items, assign, find, leaves, plain, typed},
+    order::Order,
+};
 
 /// The name that an item has in a file.
 pub type Naming = fn(&str) -> Result<String, String>;
@@ -28,15 +32,16 @@ pub fn is_variable(name: &str) -> bool {
 /// `line` gets the name and the value of each item.
 pub fn write(
     items: &Items,
+    order: &Order,
     naming: Naming,
     line: fn(&str, &str) -> Result<String, &'static str>,
 ) -> Result<String, String> {
     let mut names = HashMap::new();
     let mut file = String::new();
-    for (path, value) in leaves(items) {
-        let item = path.join(".");
+    for (item, value, order) in order.leaves(items) {
         let name = naming(&item)?;
-        file += &line(&name, &text(value)).map_err(|why| format!("{item}: {why}; use json or yaml"))?;
+        file +=
+            &line(&name, &text(value, order)).map_err(|why| format!("{item}: {why}; use json or yaml"))?;
         if let Some(other) = names.insert(name.clone(), item.clone()) {
             return Err(format!("{other} and {item} would both become {name}; use json or yaml"));
         }
@@ -44,8 +49,9 @@ pub fn write(
     Ok(file)
 }
 
-/// Gives the values of a file the names, nesting and types of the known items that they stand for.
-pub fn restore(file: &Items, known: &Items, naming: Naming) -> Items {
+/// Gives the values of a file the names, nesting and types of the known items that they stand for. Also returns whether the
+/// nesting has moved any of them.
+pub fn restore(file: &Items, file_order: &Order, known: &Items, naming: Naming) -> (Document, bool) {
     let mut sources = HashMap::<_, Vec<_>>::new();
     for (path, value) in leaves(known) {
         let item = path.join(".");
@@ -59,11 +65,24 @@ pub fn restore(file: &Items, known: &Items, naming: Naming) -> Items {
             _ => assign(&mut items, std::slice::from_ref(name), value.clone()),
         }
     }
-    items
+    let mut order = Order::empty();
+    let mut names = Vec::new();
+    for (name, value, _) in file_order.fields(file) {
+        let name = match sources.get(name).map(Vec::as_slice) {
+            Some([(path, _)]) => path.join("."),
+            _ => name.clone(),
+        };
+        if let Some(path) = find(&items, &name) {
+            *order.add_path(&path) = Order::of_json(&plain(value));
+        }
+        names.push(name);
+    }
+    let is_regrouped = order.leaves(&items).into_iter().map(|(name, ..)| name).ne(names);
+    (Document::new(items, order), is_regrouped)
 }
 
 fn changed(old: &Value, new: String) -> Value {
-    if new == text(old) {
+    if new == text(old, &Order::default()) {
         return old.clone();
     }
     match typed(&new, Some(old)) {
@@ -73,6 +92,6 @@ fn changed(old: &Value, new: String) -> Value {
     }
 }
 
-fn text(value: &Value) -> String {
-    if value.is_null() { String::new() } else { plain(value) }
+fn text(value: &Value, order: &Order) -> String {
+    if value.is_null() { String::new() } else { order.plain(value) }
 }

@@ -1,11 +1,11 @@
 //! The files of `java.util.Properties`. We do not use the crate java-properties, because it refuses surrogate pairs such as `\uD83D\uDE00`.
 
-use crate::config::items::Items;
+use crate::config::document::Document;
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
-pub fn read(text: &str) -> Result<Items, String> {
-    let mut items = Items::new();
+pub fn read(text: &str) -> Result<Document, String> {
+    let mut items = Vec::new();
     // Files that were joined have byte order marks in the middle.
     let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim_start_matches(BLANKS));
     let mut lines = (1..).zip(lines);
@@ -21,9 +21,9 @@ pub fn read(text: &str) -> Result<Items, String> {
         }
         let [name, value] =
             split(&joined).map(|part| unescape(part).map_err(|why| format!("line {number}: {why}")));
-        items.insert(name?, value?.into());
+        items.push((name?, value?.into()));
     }
-    Ok(items)
+    Ok(Document::of_pairs(items))
 }
 
 /// The name ends at the first `=`, `:` or blank without a backslash.

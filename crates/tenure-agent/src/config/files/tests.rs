@@ -1,6 +1,6 @@
 //! Tests the import and export of configuration files. The tests of the crate `tenure` also read our files with other programs.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{FileFormat::*, *};
 

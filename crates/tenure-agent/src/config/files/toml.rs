@@ -5,19 +5,22 @@ use tenure_text::node::{Content, Lines, Node};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::nested;
 use crate::config::{
+    document::Document,
     items::{Items, leaves},
+    order::Order,
     tree,
 };
 
-pub fn read(text: &str) -> Result<Value, String> {
+pub fn read(text: &str) -> Result<Document, String> {
     let lines = Lines::new(text);
     let table = DeTable::parse(text).map_err(|error| match error.span() {
         Some(span) => format!("line {}: {}", lines.at(span.start), error.message()),
         None => error.message().to_owned(),
     })?;
     let root = Spanned::new(table.span(), DeValue::Table(table.into_inner()));
-    tree::value(&node(&root, text, &lines, 0)?, tree::json_plain)
+    nested::document(&node(&root, text, &lines, 0)?, tree::json_plain)
 }
 
 fn node(value: &Spanned<DeValue>, text: &str, lines: &Lines, depth: usize) -> Result<Node, String> {
@@ -35,7 +38,9 @@ fn node(value: &Spanned<DeValue>, text: &str, lines: &Lines, depth: usize) -> Re
         DeValue::Float(number) => plain(number.as_str().trim_start_matches('+').to_owned()),
         DeValue::Array(values) => Content::List(values.iter().map(child).collect::<Result<_, _>>()?),
         DeValue::Table(table) => {
-            let pairs = table.iter().map(|(key, value)| {
+            let mut pairs: Vec<_> = table.iter().collect();
+            pairs.sort_by_key(|(key, _)| key.span().start);
+            let pairs = pairs.into_iter().map(|(key, value)| {
                 let name = Content::Text((**key.get_ref()).into());
                 Ok((Node::new(lines.at(key.span().start), name), child(value)?))
             });
@@ -45,13 +50,13 @@ fn node(value: &Spanned<DeValue>, text: &str, lines: &Lines, depth: usize) -> Re
     Ok(Node::new(line, content))
 }
 
-pub fn write(items: &Items) -> Result<String, String> {
+pub fn write(items: &Items, order: &Order) -> Result<String, String> {
     for (path, value) in leaves(items) {
         if let Some(value) = unsupported(value) {
             return Err(format!("{}: TOML has no way to write {value}; use json or yaml", path.join(".")));
         }
     }
-    toml::to_string(items).map_err(|error| error.to_string())
+    toml::to_string(&order.apply(items)).map_err(|error| error.to_string())
 }
 
 fn unsupported(value: &Value) -> Option<&Value> {

@@ -3,15 +3,16 @@
 use serde_json::{Number, Value};
 use tenure_text::{node::Node, yaml};
 
-use crate::config::{items::Items, tree};
+use super::nested;
+use crate::config::{document::Document, tree};
 
 /// Reads the document with this number, or else the only one that is not empty.
-pub fn read(text: &str, number: Option<usize>) -> Result<Value, String> {
+pub fn read(text: &str, number: Option<usize>) -> Result<Document, String> {
     read_as(text, number, plain)
 }
 
 /// Like [`read`], but numbers that would become strings are `null`.
-pub fn read_without_kept_numbers(text: &str, number: Option<usize>) -> Result<Value, String> {
+pub fn read_without_kept_numbers(text: &str, number: Option<usize>) -> Result<Document, String> {
     read_as(text, number, |node, text| match plain(node, text)? {
         Value::String(_) if is_number(text) => Ok(Value::Null),
         value => Ok(value),
@@ -24,7 +25,7 @@ fn is_number(text: &str) -> bool {
     has_digits && (yaml::integer(text).is_some() || text.parse::<f64>().is_ok())
 }
 
-fn read_as(text: &str, number: Option<usize>, plain: tree::Plain) -> Result<Value, String> {
+fn read_as(text: &str, number: Option<usize>, plain: tree::Plain) -> Result<Document, String> {
     let documents = yaml::read(text).into_iter().collect::<Result<Vec<_>, _>>()?;
     let count = documents.len();
     if let Some(number) = number.filter(|number| !(1..=count).contains(number)) {
@@ -36,8 +37,8 @@ fn read_as(text: &str, number: Option<usize>, plain: tree::Plain) -> Result<Valu
         .zip(&documents)
         .filter(|(this, document)| !document.is_null() && number.is_none_or(|number| number == *this));
     match (chosen.next(), chosen.next()) {
-        (None, _) => Ok(Items::new().into()),
-        (Some((_, document)), None) => tree::value(document, plain),
+        (None, _) => Ok(Document::default()),
+        (Some((_, document)), None) => nested::document(document, plain),
         (_, Some((number, document))) => Err(document
             .error(format!("this is document {number} of {count}; choose one with --document NUMBER"))),
     }

@@ -2,20 +2,22 @@
 
 mod formats;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use futures_util::stream;
 use serde_json::json;
 use tenure_client::limits::TTL_MIN;
 
 use super::{expected_lease, expected_revision, with_age, with_tag};
 use crate::{
-    config::{Author, ConfigError, ConfigSet, HistoryEntry, Latest},
+    config::{Author, ConfigError, ConfigSet, Document, HistoryEntry, Latest, Order},
     reports,
     serve::{
         copies::sets::exists,
         http::{
             call::{Call, Response, invalid_parameter, json},
             events::{self, Event},
-            live,
+            live::{self, One},
             pages::Paging,
         },
         problem::Result,
@@ -26,6 +28,9 @@ use crate::{
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     let paging = Paging::of(&call.query)?;
     let prefix = call.query.text("prefix").unwrap_or_default().to_owned();
+    if call.query.switch("deleted")? {
+        return list_deleted(&call, paging, prefix).await;
+    }
     live::respond(&call, move |agent| {
         let paging = paging.clone();
         let prefix = prefix.clone();
@@ -38,21 +43,36 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     .await
 }
 
+async fn list_deleted(call: &Call, paging: Paging, prefix: String) -> Result<Response> {
+    live::respond(call, move |agent| {
+        let paging = paging.clone();
+        let prefix = prefix.clone();
+        async move {
+            let first = String::from_utf8_lossy(&paging.start);
+            let sets = ConfigSet::list_deleted_from(&agent.client, &prefix, &first, paging.limit + 1).await?;
+            Ok(paging.cut(sets, |set| set.set.clone().into()))
+        }
+    })
+    .await
+}
+
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
     let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
     let format = call.query.parsed("format")?;
     if let Some(version) = call.query.parsed("version")? {
-        let deletion = || ConfigError::Deletion { set: set.name().to_owned(), version };
-        return formats::respond(&call, set.at(version).await?.items.ok_or_else(deletion)?.into(), format)
-            .await;
+        let Document { items, order } = set.document_at(version).await?;
+        return formats::respond(&call, items.into(), order, format).await;
     }
     if call.query.switch("own")? {
-        let (items, revision) = set.own_with_revision().await?;
-        return Ok(with_tag(formats::respond(&call, items.into(), format).await?, revision));
+        let (Document { items, order }, revision) = set.own_document().await?;
+        return Ok(with_tag(formats::respond(&call, items.into(), order, format).await?, revision));
     }
     if call.query.switch("consistent")? {
-        let latest = Latest::from(&set.read().await?);
-        return Ok(with_tag(formats::respond(&call, latest.items, format).await?, latest.mod_revision));
+        let latest = set.read_ordered().await.map(|(complete, order)| Latest::ordered(&complete, order))?;
+        return Ok(with_tag(
+            formats::respond(&call, latest.items, latest.order, format).await?,
+            latest.mod_revision,
+        ));
     }
     let followed = call.agent.sets.follow(set.name()).await?;
     let latest = followed.latest.borrow().clone();
@@ -63,7 +83,8 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
         let versions = stream::unfold((followed, index), async |(followed, mut index)| {
             index.changed().await.ok()?;
             let latest = followed.latest.borrow().clone();
-            Some((Ok(Event::new(&exists(&latest).then_some(&*latest.items))), (followed, index)))
+            let event = Event::new(&exists(&latest).then(|| latest.order.apply(&*latest.items)));
+            Some((Ok(event), (followed, index)))
         });
         return Ok(with_age(events::respond(&call, versions)?, latest.age()));
     }
@@ -71,30 +92,42 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
         return Err(ConfigError::NoSet(set.name().to_owned()).into());
     }
     Ok(with_age(
-        with_tag(formats::respond(&call, latest.items.clone(), format).await?, latest.mod_revision),
+        with_tag(
+            formats::respond(&call, latest.items.clone(), latest.order.clone(), format).await?,
+            latest.mod_revision,
+        ),
         latest.age(),
     ))
 }
 
 pub(in crate::serve) async fn publish(mut call: Call) -> Result<Response> {
-    let items = formats::read(&mut call).await?;
+    let (file, is_regrouped) = formats::read(&mut call).await?;
     let set = to_change(&call)?;
-    if call.query.has("convert") {
+    let keep_order = call.query.has("keep_order").then(|| call.query.switch("keep_order")).transpose()?;
+    let is_sorted = file.is_sorted();
+    let is_kept = AtomicBool::new(keep_order == Some(true));
+    let response = if call.query.has("convert") {
         call.query.required("convert")?;
-        return formats::respond(&call, items.into(), call.query.parsed("convert")?).await;
-    }
-    let new = move |old| {
-        drop(old);
-        Ok(items.clone())
+        let order = if keep_order == Some(true) { file.order } else { Order::default() };
+        formats::respond(&call, file.items.into(), order, call.query.parsed("convert")?).await?
+    } else {
+        let is_kept = &is_kept;
+        let new = move |old: std::result::Result<Document, ConfigError>| {
+            let keeps = keep_order.unwrap_or(old.is_ok_and(|old| old.order.is_kept()));
+            is_kept.store(keeps, Ordering::Relaxed);
+            Ok(Document::new(file.items.clone(), if keeps { file.order.clone() } else { Order::default() }))
+        };
+        published(&call, &set, set.replace_document(&author(&call)?, new).await?).await?
     };
-    published(&call, &set, set.replace(&author(&call)?, new).await?).await
+    let is_reordered = is_regrouped || !is_sorted && !is_kept.into_inner();
+    Ok(formats::with_flag(response, "tenure-reordered", is_reordered))
 }
 
 pub(in crate::serve) async fn patch(mut call: Call) -> Result<Response> {
-    let items = formats::read(&mut call).await?;
+    let items = formats::read(&mut call).await?.0.items;
     let set = to_change(&call)?;
-    if call.query.has("convert") {
-        return Err(invalid_parameter("convert", "is only for PUT"));
+    if let Some(name) = ["convert", "keep_order"].into_iter().find(|name| call.query.has(name)) {
+        return Err(invalid_parameter(name, "is only for PUT"));
     }
     let version = set.patch(&author(&call)?, &items).await?;
     drop(items);
@@ -123,6 +156,23 @@ pub(in crate::serve) async fn history(call: Call) -> Result<Response> {
             };
             versions.sort_by_key(place);
             Ok(paging.cut(versions, |version| place(version).to_be_bytes().into()))
+        }
+    })
+    .await
+}
+
+pub(in crate::serve) async fn override_history(call: Call) -> Result<Response> {
+    let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
+    let limit = Paging::of(&call.query)?.limit;
+    let shows_secrets = call.query.switch("show_secrets")?;
+    live::respond(&call, move |agent| {
+        let set = set.clone();
+        async move {
+            let mut history = reports::override_history::read(&agent.client, &set, limit).await?;
+            if !shows_secrets {
+                history.mask_secrets();
+            }
+            Ok(One(history))
         }
     })
     .await

@@ -1,13 +1,15 @@
-//! Finds services, instances, sets, items and jobs by any part of their names, in any letter case. The lists of leases and locks have their
-//! own parameter for this.
+//! Finds services, instances, sets, items and jobs by any part of their names, in any letter case, and items also by their values. The
+//! lists of leases and locks have their own parameter for this.
 
 use serde::Serialize;
+use serde_json::Value;
 use tenure_client::{Client, Get, KeyRange, mvccpb::KeyValue};
 
 use crate::{
     config::{
-        items::{Items, each_leaf},
+        items::{Items, each_leaf, plain},
         keys::set_key,
+        secrets::masked,
     },
     cron::keys::JOBS,
     reports,
@@ -32,6 +34,9 @@ const BYTES_MAX: usize = 32 << 20;
 const NAMES_PER_READ: i64 = 10_000;
 const SETS_PER_READ: i64 = 64;
 
+/// How many characters of a value are shown on each side of a match.
+const CONTEXT_LEN: usize = 60;
+
 #[derive(Serialize)]
 struct Results {
     services: Found<view::Service>,
@@ -45,6 +50,9 @@ struct Results {
 struct Item {
     set: String,
     item: String,
+    /// The part of the masked value that matches, unless the name does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -176,18 +184,45 @@ impl Search {
         self.found(names.filter(|name| self.matches(name)), scan.unsearched.clone())
     }
 
-    /// Values are not searched, because they can be secret.
+    /// Matches by name come first.
     fn items(&self, scan: &Scan) -> Found<Item> {
         let mut found = Found { rows: Vec::new(), total: 0, unsearched: scan.unsearched.clone() };
+        let mut by_value = Vec::new();
         for kv in &scan.keys {
             // A set that is not valid has no items.
             let items: Items = serde_json::from_slice(&kv.value).unwrap_or_default();
-            for item in each_leaf(&items).map(|(path, _)| path.join(".")).filter(|item| self.matches(item)) {
+            // The whole set is masked, because a neighbour can make a value a secret. Most sets have no match, and skip this work.
+            let may_match = each_leaf(&items).any(|(_, value)| self.matches(&plain(value)));
+            let items = if may_match { masked("", &items.into()) } else { items.into() };
+            for (path, value) in items.as_object().into_iter().flat_map(each_leaf) {
+                let item = path.join(".");
+                let (rows, value) = if self.matches(&item) {
+                    (&mut found.rows, None)
+                } else if let Some(excerpt) = self.excerpt(value) {
+                    (&mut by_value, Some(excerpt))
+                } else {
+                    continue;
+                };
                 found.total += 1;
-                found.rows.extend((found.total <= self.limit).then(|| Item { set: scan.name(kv), item }));
+                rows.extend((rows.len() < self.limit).then(|| Item { set: scan.name(kv), item, value }));
             }
         }
+        found.rows.extend(by_value);
+        found.rows.truncate(self.limit);
         found
+    }
+
+    /// The first match in a value, with the text around it.
+    fn excerpt(&self, value: &Value) -> Option<String> {
+        let text = plain(value);
+        let lowercase = text.to_lowercase();
+        let before = &lowercase[..lowercase.find(&self.lowercase)?];
+        let start = before.chars().count().saturating_sub(CONTEXT_LEN);
+        let mut rest = text.chars().skip(start);
+        let mut excerpt = String::from(if start > 0 { "…" } else { "" });
+        excerpt.extend(rest.by_ref().take(2 * CONTEXT_LEN + self.text.chars().count()));
+        excerpt.extend(rest.next().map(|_| '…'));
+        Some(excerpt)
     }
 }
 

@@ -111,7 +111,7 @@ impl Followed {
             loop {
                 reader.changed().await;
                 let new = reader.latest();
-                if new.items != old.items || exists(&new) != exists(&old) {
+                if !new.has_same_content(&old) || exists(&new) != exists(&old) {
                     // The end of an override leaves no revision in the set.
                     let index = if new.changed_at > *sender.borrow() { new.changed_at } else { new.revision };
                     sender.send_replace(index);

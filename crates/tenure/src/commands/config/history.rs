@@ -1,41 +1,21 @@
-//! `tenure config history` and `diff`: list the versions of a configuration set, and show what changed between them.
+//! `tenure config history`, `diff` and `rollback`: list the versions of a configuration set, compare them, and publish one again.
+
+use std::collections::BTreeSet;
 
 use anyhow::{Error, Result};
 use tenure_agent::config::{
-    ConfigError, ConfigSet, DirectEdit, Expired, HistoryEntry,
-    items::{Items, diff},
+    ConfigError, ConfigSet, DirectEdit, Document, HistoryEntry, Order,
+    items::{diff, leaves},
 };
 use tenure_client::Client;
 
-use super::{names, print_diff};
+use super::{author, names, print_diff, published};
 use crate::{
     cli,
     exit::Failure,
-    print::{self, Format, Out, date, shown},
+    print::{self, Format, Out, date, quoted, shown},
     view,
 };
-
-pub async fn expired(set: &ConfigSet, out: &mut Out) -> Result<()> {
-    let expired = set.expired().await?;
-    match out.format() {
-        Format::Table => {
-            let row = |one: &Expired| {
-                let item = shown(one.item.as_bytes());
-                let by = shown(one.by.as_bytes());
-                vec![item, date(one.set_at_unix_ms), date(one.expired_at_unix_ms), one.lease.to_string(), by]
-            };
-            out.table(
-                &["ITEM", "SET", "EXPIRED", "LEASE", "BY"],
-                &expired.iter().map(row).collect::<Vec<_>>(),
-            )?;
-        }
-        Format::Name => expired.iter().try_for_each(|one| out.line(&shown(one.item.as_bytes())))?,
-        Format::Json | Format::Yaml => {
-            out.document(&expired.into_iter().map(view::Expired::from).collect::<Vec<_>>())?;
-        }
-    }
-    Ok(())
-}
 
 pub async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -> Result<()> {
     let set = ConfigSet::new(client, args.set)?;
@@ -62,14 +42,16 @@ pub async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -
         Format::Table => {
             let mut rows = Vec::new();
             let mut before = None;
-            for HistoryEntry { version, user, .. } in &versions {
-                let changed =
-                    match (&version.items, before.replace(version.items.clone().unwrap_or_default())) {
-                        (None, _) => "removed".to_owned(),
-                        // Older versions are not kept.
-                        (_, None) if version.version > 1 => "…".to_owned(),
-                        (Some(new), old) => names(&diff(&old.unwrap_or_default(), new)),
-                    };
+            for entry in &versions {
+                let HistoryEntry { version, user, .. } = entry;
+                let new = entry.clone().into_document();
+                let changed = match (&new, before.take()) {
+                    (None, _) => "removed".to_owned(),
+                    // Older versions are not kept.
+                    (_, None) if version.version > 1 => "…".to_owned(),
+                    (Some(new), old) => changed(&old.unwrap_or_default(), new),
+                };
+                before = Some(new.unwrap_or_default());
                 let by = &version.by;
                 rows.push(vec![
                     version.version.to_string(),
@@ -92,6 +74,45 @@ pub async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -
     Ok(())
 }
 
+fn changed(old: &Document, new: &Document) -> String {
+    let names = names(&diff(&old.items, &new.items));
+    match (names.is_empty(), new.reorders(old)) {
+        (true, is_reordered) if is_reordered || old.order.is_kept() != new.order.is_kept() => {
+            "(order)".to_owned()
+        }
+        (false, true) => names + ", (order)",
+        _ => names,
+    }
+}
+
+pub async fn roll_back(client: &Client, args: cli::ConfigRollback, out: &mut Out) -> Result<()> {
+    let cli::ConfigRollback { set, version, by } = args;
+    let set = ConfigSet::new(client, set)?;
+    let kept_order = set.own_document().await.is_ok_and(|(own, _)| own.order.is_kept());
+    published(&set, set.roll_back(version, &author(by).of_rollback(version)).await?, out)?;
+    out.flush()?;
+    // The rollback has succeeded, so a failed read must not change the exit code.
+    let Ok((complete, order)) = set.read_ordered().await else {
+        print::warn("could not check whether overrides still apply");
+        return Ok(());
+    };
+    if kept_order && !order.is_kept() {
+        print::warn(&format!("version {version} has no order, so the items are sorted by name again"));
+    }
+    let origins = complete.origins();
+    let overridden: BTreeSet<_> = leaves(&complete.items())
+        .iter()
+        .filter_map(|(path, _)| origins.of(&path.join(".")))
+        .filter_map(|(layer, found)| Some([&layer.set, &found?.item].map(|name| quoted(name.as_bytes()))))
+        .collect();
+    for [set, item] in overridden {
+        print::warn(&format!(
+            "an override of {item} still applies; `tenure config rm {set} {item} --override` ends it"
+        ));
+    }
+    Ok(())
+}
+
 pub async fn show_diff(client: &Client, args: cli::ConfigDiff, out: &mut Out) -> Result<()> {
     let cli::ConfigDiff { set, from, to } = args;
     let set = ConfigSet::new(client, set)?;
@@ -99,19 +120,24 @@ pub async fn show_diff(client: &Client, args: cli::ConfigDiff, out: &mut Out) ->
     let (previous, new) = match edit {
         Some(edit) => {
             warn_of(&set, &edit);
-            (edit.after_version, edit.items.unwrap_or_default())
+            let order = set.own_document().await.map_or(Order::default(), |(own, _)| own.order);
+            (edit.after_version, edit.items.unwrap_or_default().map(|items| Document::new(items, order)))
         }
         None => {
             let to = if to.is_none() { set.last_version().await? } else { to };
             let Some(to) = to else { return Err(without_history(&set).await) };
-            (to.saturating_sub(1), set.at(to).await?.items)
+            (to.saturating_sub(1), set.entry_at(to).await?.into_document())
         }
     };
     let old = match from.unwrap_or(previous) {
-        0 => Items::new(),
-        from => set.at(from).await?.items.unwrap_or_default(),
+        0 => Document::default(),
+        from => set.entry_at(from).await?.into_document().unwrap_or_default(),
     };
-    print_diff(&diff(&old, &new.unwrap_or_default()), out)
+    let new = new.unwrap_or_default();
+    if new.reorders(&old) {
+        print::note("the order of the items has changed; `tenure config get SET --at VERSION` shows it");
+    }
+    print_diff(&diff(&old.items, &new.items), out)
 }
 
 /// The warning is on standard error, because scripts take each row of the history for a version.

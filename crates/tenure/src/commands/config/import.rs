@@ -4,54 +4,74 @@ use std::{cell::Cell, fs, path::Path};
 
 use anyhow::{Context, Result};
 use tenure_agent::config::{
-    ConfigError, ConfigSet, EXTENDS,
-    files::{FileFormat, read_yaml_document, yaml_numbers_as_strings},
-    items::{self, Change, Items, diff},
+    ConfigError, ConfigSet, Document, EXTENDS, Order,
+    files::FileFormat,
+    items::{Change, diff},
 };
 use tenure_client::Client;
 
-use super::{author, file_format, names, print_diff, published};
+use super::{author, file, file_format, names, print_diff, published};
 use crate::{
     cli,
     exit::Failure,
     input,
-    print::{self, Out, shown},
+    print::{self, Out},
 };
 
 /// More names would hide the other lines. `config diff` shows all.
 const NAME_COUNT_MAX: usize = 20;
 
+/// A file, and how it is imported.
+struct Import {
+    file: Document,
+    merge: bool,
+    /// `None`: as the set does now.
+    keep_order: Option<bool>,
+}
+
+/// What an import does to a set.
+#[derive(Default)]
+struct Effect {
+    changes: Vec<Change>,
+    reorders_set: bool,
+    sorts_file: bool,
+}
+
 pub async fn import(client: &Client, args: cli::ConfigImport, out: &mut Out) -> Result<()> {
-    let cli::ConfigImport { set, file, format, document, merge, dry_run, by } = args;
+    let cli::ConfigImport { set, file, format, document, merge, dry_run, order, by } = args;
     let set = ConfigSet::new(client, set)?;
     let file = file.filter(|file| file != Path::new("-"));
-    let imported = read(&set, file.as_deref(), format, document).await?;
+    let file = read(&set, file.as_deref(), format, document).await?;
+    let import = Import { file, merge, keep_order: order.keep_order };
     if dry_run {
-        return preview(&set, &imported, merge, out).await;
+        return preview(&set, &import, out).await;
     }
-    // After a conflict, the changes of the last attempt count.
-    let published_changes = Cell::default();
+    // After a conflict, the effect of the last attempt counts.
+    let last_effect = Cell::default();
     let new = |old| {
-        let (items, changes) = apply(old, &imported, merge)?;
-        published_changes.set(changes);
-        Ok(items)
+        let (new, effect) = import.apply(old)?;
+        last_effect.set(effect);
+        Ok(new)
     };
-    let version = set.replace(&author(by), new).await?;
-    summarize(published_changes.take());
+    let version = set.replace_document(&author(by), new).await?;
+    let effect = last_effect.take();
+    import.report_order(&effect);
+    summarize(effect.changes);
     published(&set, version, out)
 }
 
-async fn preview(set: &ConfigSet, imported: &Items, merge: bool, out: &mut Out) -> Result<()> {
-    let old = match set.own().await {
-        Err(ConfigError::NoSet(_)) => Ok(Items::new()),
+async fn preview(set: &ConfigSet, import: &Import, out: &mut Out) -> Result<()> {
+    let old = match set.own_document().await {
+        Err(ConfigError::NoSet(_)) => Ok(Document::default()),
         Err(ConfigError::Client(error)) => return Err(error.into()),
-        old => old,
+        old => old.map(|(document, _)| document),
     };
-    let (items, changes) = apply(old, imported, merge)?;
-    set.check(items).await?;
-    print_diff(&changes, out)?;
+    let (new, effect) = import.apply(old)?;
+    set.check(new.items).await?;
+    print_diff(&effect.changes, out)?;
     out.flush()?;
-    print::note(if changes.is_empty() {
+    import.report_order(&effect);
+    print::note(if effect.changes.is_empty() && !effect.reorders_set {
         "dry run: no item would change"
     } else {
         "dry run: nothing was published"
@@ -59,21 +79,35 @@ async fn preview(set: &ConfigSet, imported: &Items, merge: bool, out: &mut Out) 
     Ok(())
 }
 
-/// The items after the import, and how they differ. A damaged set can be replaced, but not merged.
-fn apply(
-    old: Result<Items, ConfigError>,
-    imported: &Items,
-    merge: bool,
-) -> Result<(Items, Vec<Change>), ConfigError> {
-    let old = if merge { old? } else { old.unwrap_or_default() };
-    let mut new = if merge { old.clone() } else { imported.clone() };
-    if merge {
-        items::merge(&mut new, imported);
-    } else if let Some(extends) = old.get(EXTENDS) {
-        new.entry(EXTENDS).or_insert_with(|| extends.clone());
+impl Import {
+    /// The set after the import. A damaged set can be replaced, but not merged.
+    fn apply(&self, old: Result<Document, ConfigError>) -> Result<(Document, Effect), ConfigError> {
+        let old = if self.merge { old? } else { old.unwrap_or_default() };
+        let mut new = if self.merge { old.merged(&self.file) } else { self.file.clone() };
+        if let Some(extends) = old.items.get(EXTENDS) {
+            new.items.entry(EXTENDS).or_insert_with(|| extends.clone());
+        }
+        if !self.keep_order.unwrap_or(old.order.is_kept()) {
+            new.order = Order::default();
+        }
+        let effect = Effect {
+            changes: diff(&old.items, &new.items),
+            reorders_set: new.reorders(&old),
+            sorts_file: !new.order.is_kept() && !self.file.is_sorted(),
+        };
+        Ok((new, effect))
     }
-    let changes = diff(&old, &new);
-    Ok((new, changes))
+
+    fn report_order(&self, effect: &Effect) {
+        match self.keep_order {
+            None if effect.sorts_file => file::warn_of_sorting(),
+            Some(true) => print::note("the order is kept, but any comments are dropped"),
+            _ => {}
+        }
+        if effect.reorders_set {
+            print::note("the items of the set get another order");
+        }
+    }
 }
 
 /// Prints no values, because they may be secrets, and imports often run in pipelines with logs.
@@ -95,7 +129,7 @@ async fn read(
     file: Option<&Path>,
     format: Option<FileFormat>,
     document: Option<usize>,
-) -> Result<Items> {
+) -> Result<Document> {
     let format = file_format(format, file)?;
     if document.is_some() && format != FileFormat::Yaml {
         return Err(Failure::Usage("--document is only for YAML files".into()).into());
@@ -104,25 +138,15 @@ async fn read(
         Some(file) => (fs::read(file).with_context(|| format!("cannot read {}", file.display()))?, file),
         None => (input::read_all("FILE is missing")?, Path::new("standard input")),
     };
-    let new = document.map_or_else(|| format.read(&bytes), |number| read_yaml_document(&bytes, number));
-    let mut new = new.with_context(|| format!("cannot import {}", name.display()))?;
-    if new.is_empty() {
+    let mut new =
+        file::parse(&bytes, format, document).with_context(|| format!("cannot import {}", name.display()))?;
+    if new.items.is_empty() {
         // Most likely, the program that should write it has failed.
         return Err(Failure::Usage(format!("{} contains no items", name.display())).into());
     }
-    if format == FileFormat::Yaml {
-        // Without the value, which may be a secret.
-        for item in yaml_numbers_as_strings(&bytes, document)? {
-            print::warn(&format!(
-                "{} has a number that is stored as a string, to keep its spelling. For a number, write 9.9 instead of 9.90. \
-                 For a string, add quotes",
-                shown(item.as_bytes())
-            ));
-        }
-    }
     if format.is_flat() {
         new = match set.read().await {
-            Ok(complete) => format.restore(&new, &complete.items()),
+            Ok(complete) => file::restore(new, format, &complete.items()),
             Err(ConfigError::Client(error)) => return Err(error.into()),
             // There is no set yet, or the file repairs it.
             Err(_) => new,

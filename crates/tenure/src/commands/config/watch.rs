@@ -3,11 +3,11 @@
 mod file;
 mod reload;
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{fs, time::Duration};
 
 use anyhow::Result;
 use tenure_agent::config::{
-    ConfigError, ConfigSet, Reader,
+    ConfigError, ConfigSet, Latest, Reader,
     items::{Items, diff},
 };
 use tenure_client::Client;
@@ -39,18 +39,18 @@ pub async fn watch(client: &Client, args: cli::ConfigWatch, out: &mut Out) -> Re
     let mut reader = follow(&ConfigSet::new(client, set)?, waits_for_cluster, &mut unreadable).await?;
     // Signals are caught only for a command. Otherwise they end this process directly, even while standard output is blocked.
     let mut reload = if command.is_empty() { None } else { Some(Reload::new(command, file.as_ref())?) };
-    let mut seen = None::<Arc<Items>>;
+    let mut seen = None::<Latest>;
     loop {
         let latest = reader.latest();
         unreadable.set(latest.problem().map(|why| format!("continuing with the last version ({why})")));
-        if seen.as_ref() != Some(&latest.items) {
+        if seen.as_ref().is_none_or(|seen| !seen.has_same_content(&latest)) {
             match (&mut file, &mut reload) {
-                (Some(file), _) => file.want(&latest.items),
+                (Some(file), _) => file.want(&latest.items, latest.order()),
                 (None, Some(reload)) => reload.request(),
-                (None, None) => show(out, seen.as_deref(), &latest.items)?,
+                (None, None) => show(out, seen.as_ref(), &latest)?,
             }
         }
-        seen = Some(latest.items);
+        seen = Some(latest);
 
         if let Some(file) = &mut file
             && file.is_outdated()
@@ -104,12 +104,16 @@ async fn follow(
     }
 }
 
-fn show(out: &mut Out, old: Option<&Items>, new: &Items) -> Result<()> {
-    let changes = diff(old.unwrap_or(&Items::new()), new);
+fn show(out: &mut Out, old: Option<&Latest>, new: &Latest) -> Result<()> {
+    let changes = diff(old.map_or(&Items::new(), |old| &old.items), &new.items);
+    let ordered = new.order().apply(&*new.items);
+    if old.is_some_and(|old| ordered.reorders(&old.order().apply(&*old.items))) {
+        print::note("the order of the items has changed");
+    }
     match out.format() {
         Format::Table => print_changes(&changes, out)?,
         Format::Name => out.line(&names(&changes))?,
-        Format::Json | Format::Yaml => out.event(new)?,
+        Format::Json | Format::Yaml => out.event(&ordered)?,
     }
     Ok(out.flush()?)
 }

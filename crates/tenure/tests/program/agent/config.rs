@@ -70,3 +70,47 @@ fn a_stream_shows_inherited_items_and_overrides_until_they_end() {
     assert_eq!(events.event(), json!({"log.level": "info"}));
     agent.delete(&path).fails(404, "has no override");
 }
+
+#[test]
+fn files_and_the_keys_of_consul_have_the_kept_order() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &[]);
+    let put = |query: &str| {
+        agent.request("PUT", &format!("{SHOP}{query}")).body(r#"{"z":[{"y":1,"b":2}],"a":3}"#).send()
+    };
+    let keys = |path: &str| -> Vec<_> {
+        agent.get(path).json().as_array().expect("a list").iter().map(|entry| entry["Key"].clone()).collect()
+    };
+    assert_eq!(put("").header("Tenure-Reordered"), Some("true"));
+    assert_eq!(keys("/v1/kv/config/shop/?recurse")[0], "config/shop/a");
+    assert_eq!(put("?keep_order").header("Tenure-Reordered"), None);
+    assert_eq!(put("").json()["version"], Value::Null);
+    wait_for("the copy has the order", || agent.get(SHOP).header("Tenure-Keeps-Order").is_some());
+    for query in ["", "&own", "&consistent", "&version=2"] {
+        assert_eq!(
+            agent.get(&format!("{SHOP}?format=properties{query}")).body,
+            b"z=[{\"y\":1,\"b\":2}]\na=3\n"
+        );
+    }
+    for path in ["/v1/kv/config/shop/?recurse", "/v1/kv/?recurse"] {
+        assert_eq!(keys(path), ["config/shop/z[0].y", "config/shop/z[0].b", "config/shop/a"]);
+    }
+}
+
+#[test]
+fn the_search_finds_values_but_no_secrets() {
+    let server = Server::start();
+    let agent = Agent::start(&server.admin(), &[]);
+    let variable = json!({"name": "TOKEN", "value": "hunter"});
+    agent
+        .put(SHOP, json!({"db": "pg://ann:hunter@Zoo", "password": "hunter", "env": variable, "zoo": 1}))
+        .ok();
+    let found = |text: &str| agent.get(&format!("/api/v1/search?q={text}")).json()["items"].clone();
+    assert_eq!(
+        found("zoo")["rows"],
+        json!([{"set": "shop", "item": "zoo"}, {"set": "shop", "item": "db", "value": "pg://ann:••••••••@Zoo"}])
+    );
+    for text in ["hunter", "ann:h"] {
+        assert_eq!(found(text)["total"], 0, "{text}");
+    }
+}

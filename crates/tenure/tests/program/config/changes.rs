@@ -6,7 +6,7 @@ use crate::harness::{Endpoints, Server, run_with_input};
 
 /// Runs a command that must succeed. Returns its standard output and standard error.
 #[track_caller]
-fn config(server: &Server, line: &str) -> (String, String) {
+pub(super) fn config(server: &Server, line: &str) -> (String, String) {
     let (code, out, said) = server.run(&["config"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
     assert_eq!(code, Some(0), "{line}: {said}");
     (out, said)
@@ -93,4 +93,50 @@ fn new_items_are_reported_and_only_overrides_that_apply_are_counted() {
     assert_eq!(server.json(&["config", "ls"])[1]["overrides"], json!(3));
     config(&server, "rm shop workers");
     assert_eq!(server.json(&["config", "ls"])[1]["overrides"], json!(2));
+}
+
+#[test]
+fn a_new_type_and_an_override_that_outlasts_a_rollback_cause_warnings() {
+    let server = Server::start();
+    config(&server, "set shop workers 8");
+    assert!(config(&server, "set shop workers eight").1.contains("from a number to a text"));
+    assert_eq!(config(&server, "rollback shop 1").1, "");
+    assert!(config(&server, "set shop workers true --for 1h").1.contains("to a boolean"));
+    assert!(config(&server, "rollback shop 2").1.contains("`tenure config rm shop workers --override`"));
+}
+
+#[test]
+fn an_override_creates_its_set_and_stays_in_the_history() {
+    let server = Server::start();
+    assert_eq!(server.fails(&["config", "set", "shop", "extends", "a", "--for", "1h"]).0, 2);
+    assert!(config(&server, "set shop password hunter --for 1h --author ann").1.contains("is a new set"));
+    assert_eq!(config(&server, "get shop password").0, "hunter\n");
+    config(&server, "rm shop password --override");
+    let table = config(&server, "history shop --overrides").0;
+    assert!(table.contains("ended early  ann") && !table.contains("hunter"), "{table}");
+    assert!(config(&server, "history shop --overrides --show-secrets").0.contains("hunter"));
+}
+
+#[test]
+fn a_removed_set_is_reported_listed_and_restored() {
+    let server = Server::start_any();
+    server.allow(&["--list=config"]);
+    for line in ["set common a 1", "set shop workers 4", "set shop workers 8 --for 1h"] {
+        config(&server, line);
+    }
+    server.done(&["put", "/config/shop", r#"{"workers":5}"#]);
+    let (out, said) = config(&server, "rm shop -o name --author ann");
+    assert_eq!(out, "2\n");
+    for part in ["the whole set", "config rollback shop 1", "overrides of workers"] {
+        assert!(said.contains(part), "{said}");
+    }
+    let get = said.split('`').find(|part| part.starts_with("tenure get")).expect("a hint");
+    assert!(server.done(&get.split(' ').skip(1).collect::<Vec<_>>()).contains(r#"{"workers":5}"#));
+
+    server.done(&["del", "/config/common"]);
+    let deleted = server.json(&["config", "ls", "--deleted"]);
+    assert_eq!(deleted[0], json!({"set": "common", "version": 1, "deleted_at_unix_ms": null}));
+    assert_eq!((&deleted[1]["version"], &deleted[1]["author"]), (&json!(1), &json!("ann")));
+    config(&server, "rollback shop 1");
+    assert_eq!(config(&server, "ls --deleted -o name").0, "common\n");
 }

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use hyper::header::HeaderValue;
+
 use crate::{
-    config::{
-        ConfigError, ConfigSet,
-        files::{FileFormat, read_yaml_document},
-        items::Items,
-    },
+    config::{ConfigError, ConfigSet, Document, Order, files::FileFormat, items::Items},
     serve::{
-        http::call::{BODY_BYTES_MAX, Call, Response, content, invalid_parameter, json},
+        http::call::{BODY_BYTES_MAX, Builder, Call, Response, content, invalid_parameter, json},
         problem::{Problem, Result},
     },
 };
@@ -27,7 +25,8 @@ const PARSED_ALIAS_BYTES: usize = 56 << 20;
 const FILE_BYTES_MAX: usize = 8 << 20;
 
 /// Reads the items in the body. Like `tenure config import`, it refuses what would lose a value, such as two items with the same name.
-pub(super) async fn read(call: &mut Call) -> Result<Items> {
+/// Also returns whether the nesting of the set has moved items of a flat file.
+pub(super) async fn read(call: &mut Call) -> Result<(Document, bool)> {
     let format = call.query.parsed("format")?.unwrap_or(FileFormat::Json);
     let document = call.query.parsed::<usize>("document")?;
     if document.is_some() && format != FileFormat::Yaml {
@@ -37,23 +36,22 @@ pub(super) async fn read(call: &mut Call) -> Result<Items> {
     if format == FileFormat::Json && bytes.trim_ascii().is_empty() {
         return Err(Problem::invalid("the body is empty; send the items as a JSON object"));
     }
-    let parse =
-        move || document.map_or_else(|| format.read(&bytes), |number| read_yaml_document(&bytes, number));
-    let items = if format == FileFormat::Json { parse() } else { call.agent.compute(parse).await? };
-    let items = items.map_err(|error| Problem::invalid(format!("the body: {error}")))?;
+    let parse = move || format.read_ordered(&bytes, document);
+    let file = if format == FileFormat::Json { parse() } else { call.agent.compute(parse).await? };
+    let file = file.map_err(|error| Problem::invalid(format!("the body: {error}")))?;
     // A file with only comments must not remove all items.
-    if items.is_empty() && format != FileFormat::Json && call.query.text("convert").is_none() {
+    if file.items.is_empty() && format != FileFormat::Json && call.query.text("convert").is_none() {
         return Err(Problem::invalid("the body contains no items"));
     }
     if !format.is_flat() {
-        return Ok(items);
+        return Ok((file, false));
     }
     let set = ConfigSet::new(&call.agent.client, &call.path[0])?;
     match set.read().await {
-        Ok(complete) => Ok(format.restore(&items, &complete.items())),
+        Ok(complete) => Ok(format.restore_ordered(file, &complete.items())),
         Err(ConfigError::Client(error)) => Err(error.into()),
         // There is no set yet, or the file repairs it.
-        Err(_) => Ok(items),
+        Err(_) => Ok((file, false)),
     }
 }
 
@@ -72,10 +70,28 @@ async fn body(call: &mut Call, format: FileFormat) -> Result<Vec<u8>> {
 }
 
 /// With a format, the response is the file that `tenure config export` writes.
-pub(super) async fn respond(call: &Call, items: Arc<Items>, format: Option<FileFormat>) -> Result<Response> {
-    let Some(format) = format else { return Ok(json(&*items)) };
+pub(super) async fn respond(
+    call: &Call,
+    items: Arc<Items>,
+    order: Order,
+    format: Option<FileFormat>,
+) -> Result<Response> {
+    let is_kept = order.is_kept();
+    let response = match format {
+        Some(format) => file(call, items, order, format).await?,
+        None => json(&order.apply(&*items)),
+    };
+    Ok(with_flag(response, "tenure-keeps-order", is_kept))
+}
+
+pub(super) fn with_flag(response: Response, header: &'static str, is_set: bool) -> Response {
+    if is_set { response.with(header, HeaderValue::from_static("true")) } else { response }
+}
+
+async fn file(call: &Call, items: Arc<Items>, order: Order, format: FileFormat) -> Result<Response> {
     let kind = if format == FileFormat::Json { "application/json" } else { "text/plain; charset=utf-8" };
-    let file = call.agent.compute(move || format.write(&items)).await?.map_err(Problem::invalid)?;
+    let file =
+        call.agent.compute(move || format.write_ordered(&items, &order)).await?.map_err(Problem::invalid)?;
     if file.len() > FILE_BYTES_MAX {
         return Err(Problem::invalid(
             "the file would exceed 8 MiB; use another format, or `tenure config export`",

@@ -204,7 +204,7 @@ impl Query<'_> {
         while let Some(shown) = reads.try_next().await? {
             found.entries.extend(shown.entries(self.selection));
         }
-        found.entries.sort_by(|one, other| one.key.cmp(&other.key));
+        found.entries.sort_by(|one, other| sets::sort_key(one).cmp(sets::sort_key(other)));
         Ok(found)
     }
 

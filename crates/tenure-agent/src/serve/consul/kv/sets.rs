@@ -10,8 +10,8 @@ use tenure_client::{Get, KeyRange};
 
 use crate::{
     config::{
-        ConfigError, ConfigSet, Latest,
-        items::{Items, get, leaves, plain},
+        ConfigError, ConfigSet, Latest, Order,
+        items::{Items, get},
         keys::set_key,
     },
     names,
@@ -29,6 +29,7 @@ pub(super) const PREFIX: &str = "config/";
 pub(super) struct Shown {
     name: String,
     items: Arc<Items>,
+    order: Order,
     pub(super) exists: bool,
     pub(super) index: i64,
     pub(super) age: Duration,
@@ -75,6 +76,7 @@ impl Shown {
         Shown {
             name: name.to_owned(),
             items: latest.items.clone(),
+            order: latest.order.clone(),
             exists: exists(&latest),
             index,
             age: latest.age(),
@@ -83,24 +85,25 @@ impl Shown {
 
     /// Reads the set from the cluster. If it has not changed, it keeps the index of the copy.
     pub(super) async fn read(agent: &Context, name: &str, copy: Option<Shown>) -> Result<Shown> {
-        let (items, exists, index) = match ConfigSet::new(&agent.client, name)?.read().await {
-            Err(ConfigError::NoSet(_)) => (Arc::default(), false, *agent.sets.any.borrow()),
-            complete => {
-                let Latest { items, changed_at, .. } = Latest::from(&complete?);
-                (items, true, changed_at)
+        let (items, order, exists, index) = match ConfigSet::new(&agent.client, name)?.read_ordered().await {
+            Err(ConfigError::NoSet(_)) => (Arc::default(), Order::default(), false, *agent.sets.any.borrow()),
+            read => {
+                let (complete, order) = read?;
+                let Latest { items, changed_at, .. } = Latest::from(&complete);
+                (items, order, true, changed_at)
             }
         };
-        let same = copy.filter(|copy| (copy.exists, &copy.items) == (exists, &items));
+        let same = copy.filter(|copy| (copy.exists, &copy.items, &copy.order) == (exists, &items, &order));
         let index = same.map_or(index, |copy| copy.index);
-        Ok(Shown { name: name.to_owned(), items, exists, index, age: Duration::ZERO })
+        Ok(Shown { name: name.to_owned(), items, order, exists, index, age: Duration::ZERO })
     }
 
-    /// In the order of their keys.
+    /// In the order of their keys. But if the set keeps its order, a list with values has that.
     pub(super) fn entries(&self, selection: Selection) -> Vec<Entry> {
         let folder = format!("{PREFIX}{}/", self.name);
-        let entry = |key: String, value: &Value| Entry {
+        let entry = |key: String, value: &Value, order: &Order| Entry {
             key,
-            value: if value.is_null() { String::new() } else { plain(value) }.into(),
+            value: if value.is_null() { String::new() } else { order.plain(value) }.into(),
             is_item: true,
             create_index: self.index,
             modify_index: self.index,
@@ -111,33 +114,52 @@ impl Shown {
             let Some(item) = key.strip_prefix(&folder) else { return Vec::new() };
             let dotted = item.replace('/', ".");
             let element = || {
-                properties(&self.items).into_iter().find(|(name, _)| *name == dotted).map(|(_, value)| value)
+                let mut all = properties(&self.items, &self.order).into_iter();
+                all.find(|(name, _)| *name == dotted).map(|(_, value)| (value, &self.order))
             };
-            let found = get(&self.items, item).or_else(|| get(&self.items, &dotted));
-            let found = found.or_else(|| item.contains('[').then(element)?);
-            return found.map(|value| entry(key.to_owned(), value)).into_iter().collect();
+            let named = |name: &str| Some((get(&self.items, name)?, self.order.of_item(&self.items, name)));
+            let found =
+                named(item).or_else(|| named(&dotted)).or_else(|| item.contains('[').then(element)?);
+            return found.map(|(value, order)| entry(key.to_owned(), value, order)).into_iter().collect();
         }
-        let all = properties(&self.items).into_iter().map(|(name, value)| (format!("{folder}{name}"), value));
-        let mut entries: Vec<_> =
-            all.filter(|(key, _)| key.starts_with(path)).map(|(key, value)| entry(key, value)).collect();
-        entries.sort_by(|one, other| one.key.cmp(&other.key));
+        let all = properties(&self.items, &self.order).into_iter();
+        let all = all
+            .map(|(name, value)| (format!("{folder}{name}"), value))
+            .filter(|(key, _)| key.starts_with(path));
+        let mut entries: Vec<_> = all.map(|(key, value)| entry(key, value, &Order::default())).collect();
+        if self.order.is_kept() && matches!(selection, Selection::Tree(_)) {
+            entries.reverse();
+        } else {
+            entries.sort_by(|one, other| one.key.cmp(&other.key));
+        }
         entries
     }
 }
 
-/// The values with their names as properties: `log.level`, `hosts[0]`, `servers[0].port`. Empty lists and objects have none.
-fn properties(items: &Items) -> Vec<(String, &Value)> {
-    let mut rest: Vec<_> = leaves(items).into_iter().map(|(path, value)| (path.join("."), value)).collect();
+/// What a list is sorted by. All items of a set have its folder, so that a stable sort keeps their order.
+pub(super) fn sort_key(entry: &Entry) -> &str {
+    let set = folder(&entry.key).filter(|_| entry.is_item);
+    set.map_or(&entry.key, |name| &entry.key[..=PREFIX.len() + name.len()])
+}
+
+/// The values, the last one first, with their names as properties: `log.level`, `hosts[0]`, `servers[0].port`.
+/// Empty lists and objects have none.
+fn properties<'a>(items: &'a Items, order: &'a Order) -> Vec<(String, &'a Value)> {
+    let mut rest = order.leaves(items);
     let mut properties = Vec::new();
-    while let Some((name, value)) = rest.pop() {
+    while let Some((name, value, order)) = rest.pop() {
         match value {
             Value::Array(elements) => {
                 rest.extend(
-                    elements.iter().enumerate().map(|(at, element)| (format!("{name}[{at}]"), element)),
+                    elements
+                        .iter()
+                        .enumerate()
+                        .map(|(at, element)| (format!("{name}[{at}]"), element, order.of_element(at))),
                 );
             }
             Value::Object(fields) => {
-                rest.extend(fields.iter().map(|(field, value)| (format!("{name}.{field}"), value)));
+                let fields = order.fields(fields).into_iter();
+                rest.extend(fields.map(|(field, value, order)| (format!("{name}.{field}"), value, order)));
             }
             _ => properties.push((name, value)),
         }

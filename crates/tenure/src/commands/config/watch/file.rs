@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use tenure_agent::config::{files::FileFormat, items::Items};
+use tenure_agent::config::{Order, files::FileFormat, items::Items};
 
 use crate::{files::atomic_file::AtomicFile, print, problem::Problem};
 
@@ -54,8 +54,8 @@ impl ConfigFile {
     }
 
     /// Sets what the file should contain, unless the items do not fit its format.
-    pub fn want(&mut self, items: &Items) {
-        let text = self.format.write(items);
+    pub fn want(&mut self, items: &Items, order: &Order) {
+        let text = self.format.write_ordered(items, order);
         let warning = |error| format!("this version is not written to {}: {error}", self.path.display());
         self.bad_version.set(text.as_ref().err().map(warning));
         if let Ok(text) = text {

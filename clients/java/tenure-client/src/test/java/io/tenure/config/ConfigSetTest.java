@@ -55,6 +55,20 @@ class ConfigSetTest extends SharedServer {
     }
 
     @Test
+    void keepsTheOrderAsTheProgramDoes(@TempDir Path folder) throws IOException {
+        tenure.put("/config/rules", "{\"z\":1,\"m\":[{\"y\":1,\"b\":2}],\"k\":3}\t");
+        tenure.put("/config/gateway", "{\"x\":1,\"k\":4,\"extends\":\"rules\"}\t");
+        tenure.config("gateway").put("a", 5);
+        server.run("config", "set", "gateway", "z", "2", "--for", "1h");
+        Path file = folder.resolve("gateway.json");
+        tenure.config("gateway").follow(file).close();
+        Config config = tenure.config("gateway").read();
+        assertThat(config.items().keySet()).containsExactly("z", "m", "x", "k", "a");
+        assertThat(config.toJson()).isEqualTo(exported("gateway"));
+        assertThat(Files.readAllLines(file)).containsExactly(config.toJson());
+    }
+
+    @Test
     void typesAndNestsOverridesAsTheProgramDoes() {
         tenure.put("/config/typed", "{\"a\":{\"b\":1,\"c\":{}},\"a.d\":2}");
         for (String text : new String[] {"1.10", "1.5", "100.0", "1e3", "-0", "007", "null", "", "x", "\"q\"", "[1,true]", "{}", "{d:1}",

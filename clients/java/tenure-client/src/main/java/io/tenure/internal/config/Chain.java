@@ -56,7 +56,8 @@ final class Chain {
         List<Layer> layers = new ArrayList<>();
         sets.add(read.get(0));
         for (int i = 0; i < Math.min(read.size(), sets.size()) && read.get(i).equals(sets.get(i)); i++) {
-            layers.add(new Layer(parseLayer(i), overridesPrefix(sets.get(i)), Ops.found(response, 2 * i + 1)));
+            boolean keepsOrder = Ops.found(response, 2 * i).stream().anyMatch(kv -> Order.isKept(kv.getValue()));
+            layers.add(new Layer(parseLayer(i), keepsOrder, overridesPrefix(sets.get(i)), Ops.found(response, 2 * i + 1)));
         }
         config = layers.size() == sets.size() ? new ConfigView(layers, response.getHeader().getRevision()) : null;
     }

@@ -32,7 +32,7 @@ public final class ConfigView implements Config {
     /** Empty if the origin of the items is unknown, as in a saved file. */
     private final List<Layer> layers;
 
-    /** The items must not change later. */
+    /** The items keep their order, and must not change later. */
     ConfigView(JsonObject items, long revision) {
         this(items, revision, Collections.emptyList());
     }
@@ -45,7 +45,7 @@ public final class ConfigView implements Config {
         this.items = items;
         this.revision = revision;
         this.layers = layers;
-        json = Json.encode(items);
+        json = items.toString();
     }
 
     /** Returns this version as it will be after all its overrides have ended. */

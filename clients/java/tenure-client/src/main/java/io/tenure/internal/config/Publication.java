@@ -131,7 +131,8 @@ final class Publication {
             KeyValue old = Ops.found(stored, 0).stream().findFirst().orElse(KeyValue.getDefaultInstance());
             Supplier<JsonObject> oldItems = () -> old.getModRevision() == 0 ? new JsonObject() : Chain.parse(set, old.getValue());
             JsonObject items = change.apply(oldItems, stored.getHeader().getRevision());
-            String json = Json.encode(items);
+            JsonObject order = keptOrder(old);
+            String json = order == null ? Json.encode(items) : Order.like(items, order) + Order.MARK;
             ByteString value = ByteString.copyFromUtf8(json);
             Arguments.require(value.size() <= BYTES_MAX, "the set has " + value.size() + " bytes as JSON; the limit is " + BYTES_MAX);
             parent = items.get(Chain.EXTENDS);
@@ -140,13 +141,16 @@ final class Publication {
             newest = versions.isEmpty() ? 0 : versions.lastKey();
             // After a direct edit of the key, the history lacks its items.
             boolean isPublished = versions.values().stream().anyMatch(kv -> kv.getCreateRevision() == old.getModRevision());
-            changesNothing = isPublished && isSame(oldItems, json);
+            changesNothing = isPublished && isSame(oldItems, items);
 
             JsonObject version = entry.deepCopy();
             version.addProperty("version", newest + 1);
             version.addProperty("published_at_unix_ms", System.currentTimeMillis());
             // A value that is put into a nested item can exceed the depth that readers of the history accept.
             version.add("items", Json.parse(json, Json.DEPTH_MAX - 1, false));
+            if (order != null) {
+                version.addProperty("keeps_order", true);
+            }
             ByteString versionKey = history.concat(ByteString.copyFromUtf8(Long.toString(newest + 1)));
             txn.addCompare(Ops.modifiedAt(Chain.setKey(set), old.getModRevision())).addCompare(Ops.modifiedAt(versionKey, 0))
                     .addSuccess(Ops.put(Chain.setKey(set), value, 0))
@@ -156,9 +160,18 @@ final class Publication {
         }
     }
 
-    private static boolean isSame(Supplier<JsonObject> stored, String json) {
+    /** Returns the stored items if the set keeps their order, and is not damaged. */
+    private @Nullable JsonObject keptOrder(KeyValue stored) {
         try {
-            return Json.encode(stored.get()).equals(json);
+            return Order.isKept(stored.getValue()) ? Chain.parse(set, stored.getValue()) : null;
+        } catch (InvalidConfigException e) {
+            return null;
+        }
+    }
+
+    private static boolean isSame(Supplier<JsonObject> stored, JsonObject items) {
+        try {
+            return Json.encode(stored.get()).equals(Json.encode(items));
         } catch (InvalidConfigException e) {
             return false;
         }

@@ -138,7 +138,7 @@ public final class Json {
         return sorted(value).toString();
     }
 
-    private static JsonElement sorted(JsonElement value) {
+    public static JsonElement sorted(JsonElement value) {
         if (value.isJsonObject()) {
             JsonObject object = new JsonObject();
             fieldsInOrder(value.getAsJsonObject()).forEach((name, field) -> object.add(name, sorted(field)));
@@ -179,7 +179,7 @@ public final class Json {
 
     public static Map<String, @Nullable Object> toMap(JsonObject object) {
         Map<String, @Nullable Object> map = new LinkedHashMap<>();
-        fieldsInOrder(object).forEach((name, field) -> map.put(name, toJava(field)));
+        object.asMap().forEach((name, field) -> map.put(name, toJava(field)));
         return map;
     }
 

@@ -1,0 +1,133 @@
+//! `tenure config edit`: opens a configuration set in the user's editor, and publishes the result. The temporary file is deleted only if
+//! it is published or unchanged, so no failure loses the user's text.
+
+use std::{
+    env, fs,
+    io::{self, IsTerminal},
+    os::unix::ffi::OsStrExt,
+    path::PathBuf,
+};
+
+use anyhow::{Context, Result, ensure};
+use tenure_agent::config::{Author, ConfigError, ConfigSet, Document, Order, files::FileFormat};
+use tenure_client::Client;
+use tokio::{process::Command, task::spawn_blocking};
+
+use super::{author, file, published};
+use crate::{
+    cli,
+    print::{self, Out, quoted},
+};
+
+const HEADING: &str = "# Save and exit to publish. Comments are not stored.\n";
+
+/// A set in a temporary file.
+struct Draft {
+    path: PathBuf,
+    format: FileFormat,
+    old: Document,
+    old_text: String,
+    keep_order: Option<bool>,
+}
+
+pub async fn edit(client: &Client, args: cli::ConfigEdit, out: &mut Out) -> Result<()> {
+    let cli::ConfigEdit { set, format, order, by } = args;
+    let set = ConfigSet::new(client, set)?;
+    let (old, revision) = match set.own_document().await {
+        Err(ConfigError::NoSet(_)) => (Document::default(), 0),
+        own => own?,
+    };
+    let set = set.if_unchanged(revision);
+    let draft = Draft::create(old, format, order.keep_order)?;
+    let name = quoted(set.name().as_bytes());
+    let path = quoted(draft.path.as_os_str().as_bytes());
+    // A signal may end this process before it can say so.
+    print::note(&format!("editing {name} in {path}"));
+    let result = draft.publish(&set, &author(by)).await;
+    if matches!(result, Ok(Some(_))) || draft.is_unchanged() {
+        let _ = fs::remove_file(&draft.path);
+    } else if draft.path.exists() {
+        let flag = order.keep_order.map(|keeps| format!(" --keep-order={keeps}")).unwrap_or_default();
+        print::note(&format!("your text is in {path}"));
+        print::note(&format!(
+            "hint: `tenure config import {name} {path}{flag} --dry-run` compares it with the set, and publishes it without --dry-run"
+        ));
+    }
+    published(&set, result?, out)
+}
+
+impl Draft {
+    fn create(old: Document, format: FileFormat, keep_order: Option<bool>) -> Result<Draft> {
+        let items = format.write_ordered(&old.items, &old.order)?;
+        let old_text = match format {
+            FileFormat::Json => items,
+            _ if old.items.is_empty() => HEADING.to_owned(),
+            _ => format!("{HEADING}{items}"),
+        };
+        let ending = format!(".{format:?}").to_lowercase();
+        let file = tempfile::Builder::new().prefix("tenure-").suffix(&ending).tempfile();
+        let file = file.context("cannot create a temporary file")?;
+        fs::write(&file, &old_text).context("cannot write a temporary file")?;
+        Ok(Draft { path: file.keep()?.1, format, old, old_text, keep_order })
+    }
+
+    async fn publish(&self, set: &ConfigSet, by: &Author) -> Result<Option<u64>> {
+        let mut new = loop {
+            self.run_editor().await?;
+            if self.is_unchanged() && self.keep_order.is_none() {
+                print::note(
+                    "the file was not changed; if your editor is still open, let it wait, as in EDITOR='code --wait'",
+                );
+                return Ok(None);
+            }
+            match self.read() {
+                Err(error) if wants_to_correct(&error).await => {}
+                new => break new?,
+            }
+        };
+        if !self.keep_order.unwrap_or(self.old.order.is_kept()) {
+            if self.keep_order.is_none() && !new.is_sorted() {
+                file::warn_of_sorting();
+            }
+            new.order = Order::default();
+        }
+        Ok(set.replace_document(by, |_| Ok(new.clone())).await?)
+    }
+
+    /// As for Git, the variable is a shell command, so it can have arguments.
+    async fn run_editor(&self) -> Result<()> {
+        let chosen =
+            ["VISUAL", "EDITOR"].into_iter().filter_map(env::var_os).find(|editor| !editor.is_empty());
+        ensure!(
+            chosen.is_some() || io::stdin().is_terminal(),
+            "there is no terminal for vi; set EDITOR, or use `tenure config import`"
+        );
+        let mut script = chosen.unwrap_or_else(|| "vi".into());
+        script.push(" \"$1\"");
+        let status = Command::new("sh").arg("-c").arg(script).arg("sh").arg(&self.path).status().await;
+        let status = status.context("cannot start the editor")?;
+        ensure!(status.success(), "the editor failed ({status}), so nothing was published");
+        Ok(())
+    }
+
+    fn is_unchanged(&self) -> bool {
+        fs::read(&self.path).is_ok_and(|bytes| bytes == self.old_text.as_bytes())
+    }
+
+    fn read(&self) -> Result<Document> {
+        let bytes = fs::read(&self.path).context("cannot read the edited file")?;
+        let new = file::parse(&bytes, self.format, None)?;
+        ensure!(!new.items.is_empty(), "the text contains no items, so nothing was published");
+        Ok(file::restore(new, self.format, &self.old.items))
+    }
+}
+
+async fn wants_to_correct(error: &anyhow::Error) -> bool {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return false;
+    }
+    print::error(error);
+    print::note("edit it again? [Y/n]");
+    let answer = spawn_blocking(|| io::stdin().lines().next()).await;
+    matches!(answer, Ok(Some(Ok(line))) if !line.trim_start().starts_with(['n', 'N']))
+}

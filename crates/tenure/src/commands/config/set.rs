@@ -1,0 +1,135 @@
+//! `tenure config set`: publishes a value for one item, or overrides it for a limited time.
+
+use anyhow::{Context, Error, Result};
+use serde_json::Value;
+use tenure_agent::config::{
+    Complete, ConfigError, ConfigSet, EXTENDS, Order,
+    items::{self, Items, plain, typed},
+};
+use tenure_client::Client;
+
+use super::{author, published};
+use crate::{
+    cli,
+    duration::show,
+    exit::Failure,
+    input,
+    print::{self, Format, Out, quoted, shown},
+    view,
+};
+
+pub async fn set(client: &Client, args: cli::ConfigSet, out: &mut Out) -> Result<()> {
+    let cli::ConfigSet { set, item, value, time, by } = args;
+    let set = ConfigSet::new(client, set)?;
+    let text = match value {
+        Some(value) => value,
+        None => read_value(&set, &item)?,
+    };
+    let read = set.read_ordered().await;
+    let is_new_set = matches!(read, Err(ConfigError::NoSet(_)));
+    let (before, order) = match read {
+        Ok((complete, order)) => (Some(complete), order),
+        Err(ConfigError::Client(error)) => return Err(error.into()),
+        // It is created, or this change may repair it.
+        Err(_) if is_new_set || time.is_none() => (None, Order::default()),
+        Err(error) => return Err(error.into()),
+    };
+    let old = before.as_ref().map(Complete::items).unwrap_or_default();
+    let value = typed(&text, items::get(&old, &item));
+    let warn = || {
+        warn_of_type(&old, &item, &value);
+        if order.is_kept()
+            && order.of_item(&old, &item).apply(&value).reorders(&Order::of_json(&text).apply(&value))
+        {
+            print::warn(
+                "the names in this value do not keep the order that you wrote; `tenure config edit` can move them",
+            );
+        }
+    };
+    let Some(time) = time else {
+        published(&set, set.put(&author(by), &item, value.clone()).await?, out)?;
+        warn();
+        if order.is_kept() && items::get(&old, &item).is_none() && item != EXTENDS {
+            print::note("the new item comes last; `tenure config edit` can move it");
+        }
+        if before.is_some_and(|complete| complete.origin(&item).is_some_and(|(_, found)| found.is_some())) {
+            print::note(&format!(
+                "{item} is overridden; `tenure config get {}` shows for how long",
+                set.name()
+            ));
+        }
+        return Ok(());
+    };
+    let lease = set.create_and_put_for(&author(by), &item, &value, time).await?;
+    warn();
+    if is_new_set {
+        let name = quoted(set.name().as_bytes());
+        print::warn(&format!(
+            "{name} is a new set, and stays without items after this time; `tenure config rm {name}` removes it"
+        ));
+    } else if items::get(&old, &item).is_none() {
+        let item = shown(item.as_bytes());
+        let set = set.name();
+        print::warn(&format!(
+            "{item} is a new item of {set}, so it overrides nothing; `tenure config get {set}` lists the items"
+        ));
+    }
+    match out.format() {
+        Format::Table => {
+            let item = shown(item.as_bytes());
+            let value = shown(plain(&value).as_bytes());
+            out.line(&format!("{item} of {} is {value} for {} (lease {lease})", set.name(), show(time)))?;
+        }
+        Format::Name => out.line(&lease.to_string())?,
+        Format::Json | Format::Yaml => {
+            out.document(&view::Overridden::new(set.name(), &item, value, lease))?
+        }
+    }
+    Ok(())
+}
+
+fn read_value(set: &ConfigSet, item: &str) -> Result<String> {
+    if let Some((item, value)) = item.split_once('=') {
+        let text = format!("write the value as another argument: {} {item} {value}", set.name());
+        return Err(Failure::Usage(text).into());
+    }
+    // Unlike a file, a value in UTF-8 may contain zero bytes.
+    let text = match String::from_utf8(input::read_all("VALUE is missing")?) {
+        Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
+        Err(error) => tenure_text::decode_verbatim(error.as_bytes())
+            .map_err(Error::msg)
+            .context("the value is not UTF-8")?,
+    };
+    if text.is_empty() {
+        // A script without standard input would clear the item by mistake.
+        let text = "VALUE is missing, and standard input is empty; for an empty text, use ''";
+        return Err(Failure::Usage(text.to_owned()).into());
+    }
+    // `echo` and editors add a line break.
+    Ok(text
+        .strip_suffix('\n')
+        .map_or(text.clone(), |line| line.strip_suffix('\r').unwrap_or(line).to_owned()))
+}
+
+/// It prints no values, because they may be secrets.
+fn warn_of_type(items: &Items, item: &str, new: &Value) {
+    // Only an object replaces an object. Other values become an item beside it.
+    let is_replaced = |old: &&Value| !old.is_null() && old.as_object().is_none_or(Items::is_empty);
+    let Some(old) = items::get(items, item).filter(is_replaced) else { return };
+    let [old, new] = [old, new].map(type_name);
+    if old != new {
+        let item = shown(item.as_bytes());
+        print::warn(&format!("{item} has changed from {old} to {new}; programs may fail to read it"));
+    }
+}
+
+fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "a boolean",
+        Value::Number(_) => "a number",
+        Value::String(_) => "a text",
+        Value::Array(_) => "a list",
+        Value::Object(_) => "an object",
+    }
+}
