@@ -161,10 +161,18 @@ def test_killed_members_cause_alerts_which_end_when_they_return(monitored):
     assert alerts["TenureMemberDown"]["Remote"] == first_id
 
     monitored.cluster.kill(second)
-    monitored.wait_for_alerts("TenureScrapeFailing", "TenureNoLeader", "TenureAgentCutOff", clock, ignored=["TenureMemberStalled"])
+    ignored = ["TenureMemberStalled", "TenureProblemsUnchecked"]
+    monitored.wait_for_alerts("TenureScrapeFailing", "TenureNoLeader", "TenureAgentCutOff", clock, ignored=ignored)
 
     monitored.cluster.start()
     monitored.wait_for_alerts(ignored=[clock])
+
+
+def test_a_problem_causes_an_alert_with_its_name(monitored):
+    monitored.tenure("put", "/config/shop", "damaged")
+    assert monitored.wait_for_alerts("TenureConfigUnreadable")["TenureConfigUnreadable"]["name"] == "shop"
+    monitored.tenure("put", "/config/shop", "{}")
+    monitored.wait_for_alerts()
 
 
 def test_a_member_that_never_started_is_down_until_it_is_removed(monitored):

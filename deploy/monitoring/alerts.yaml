@@ -179,3 +179,49 @@ groups:
         annotations:
           summary: "The agent {{ $labels.instance }} has instances that are not registered in the cluster."
           remedy: docs/operations/monitoring.md#tenureagentcannotregister
+
+  # docs/reference/problems.md has the conditions. All agents report the same problems, so each causes only one alert.
+  - name: tenure-problems
+    rules:
+      - alert: TenureMassExpiry
+        expr: max by (job) (tenure_agent_problems{kind="mass_expiry"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Many clients stopped renewing their leases at the same time."
+          remedy: docs/operations/monitoring.md#tenuremassexpiry
+
+      - alert: TenureServiceDown
+        expr: max by (job, name) (tenure_agent_problems{kind=~"service_lost|service_down"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ with $labels.name }}The service {{ . }}{{ else }}Another service{{ end }} has lost most instances, or has no healthy one."
+          remedy: docs/operations/monitoring.md#tenureservicedown
+
+      - alert: TenureJobFailing
+        expr: max by (job, name) (tenure_agent_problems{kind=~"job_.+"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.name }}The job {{ . }}{{ else }}Another job{{ end }} has failed, hangs, or does not run."
+          remedy: docs/operations/monitoring.md#tenurejobfailing
+
+      - alert: TenureConfigUnreadable
+        expr: max by (job, name) (tenure_agent_problems{kind="set_unreadable"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ with $labels.name }}The set {{ . }}{{ else }}Another set{{ end }} cannot be read."
+          remedy: docs/operations/monitoring.md#tenureconfigunreadable
+
+      # These areas have the problems of the alerts above. It is enough if one agent can check them.
+      - alert: TenureProblemsUnchecked
+        expr: |
+          min by (job, area) (
+            sum without (reason) (tenure_agent_problems_unchecked{area=~"events|services|jobs|config", reason=~"failed|denied"})
+          ) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "No agent can check the {{ $labels.area }} for problems."
+          remedy: docs/operations/monitoring.md#tenureproblemsunchecked

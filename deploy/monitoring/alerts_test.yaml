@@ -406,3 +406,66 @@ tests:
               summary: On a, the certificate CN=n1 in --peer-cert-file expires within 21 days.
               remedy: docs/operations/monitoring.md#tenurecertificateexpiring
       - {alertname: TenureCertificateExpiryImminent, eval_time: 22m, exp_alerts: []}
+
+  - name: two agents report the same problems for 20 minutes
+    interval: 1m
+    input_series:
+      - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="mass_expiry"}', values: 0 1x19 0 0}
+      - {series: 'tenure_agent_problems{job="tenure", instance="b", kind="mass_expiry"}', values: 0 1x19 0 0}
+      - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="service_lost", name="shop"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems{job="tenure", instance="b", kind="service_lost", name="shop"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="job_failed", name="shop"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems{job="tenure", instance="b", kind="job_failed", name="shop"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="set_unreadable", name="shop"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems{job="tenure", instance="b", kind="set_unreadable", name="shop"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems_unchecked{job="tenure", instance="a", area="jobs", reason="failed"}', values: 0x22}
+      - {series: 'tenure_agent_problems_unchecked{job="tenure", instance="a", area="jobs", reason="denied"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems_unchecked{job="tenure", instance="b", area="jobs", reason="failed"}', values: 1x22}
+      - {series: 'tenure_agent_problems_unchecked{job="tenure", instance="a", area="config", reason="failed"}', values: 0x22}
+      - {series: 'tenure_agent_problems_unchecked{job="tenure", instance="b", area="config", reason="failed"}', values: 1x22}
+    alert_rule_test:
+      - {alertname: TenureMassExpiry, eval_time: 0m, exp_alerts: []}
+      - alertname: TenureMassExpiry
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: tenure}
+            exp_annotations:
+              summary: Many clients stopped renewing their leases at the same time.
+              remedy: docs/operations/monitoring.md#tenuremassexpiry
+      - {alertname: TenureMassExpiry, eval_time: 22m, exp_alerts: []}
+      - {alertname: TenureServiceDown, eval_time: 2m, exp_alerts: []}
+      - alertname: TenureServiceDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: tenure, name: shop}
+            exp_annotations:
+              summary: The service shop has lost most instances, or has no healthy one.
+              remedy: docs/operations/monitoring.md#tenureservicedown
+      - {alertname: TenureServiceDown, eval_time: 22m, exp_alerts: []}
+      - {alertname: TenureJobFailing, eval_time: 1m, exp_alerts: []}
+      - alertname: TenureJobFailing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: tenure, name: shop}
+            exp_annotations:
+              summary: The job shop has failed, hangs, or does not run.
+              remedy: docs/operations/monitoring.md#tenurejobfailing
+      - {alertname: TenureJobFailing, eval_time: 22m, exp_alerts: []}
+      - {alertname: TenureConfigUnreadable, eval_time: 1m, exp_alerts: []}
+      - alertname: TenureConfigUnreadable
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: tenure, name: shop}
+            exp_annotations:
+              summary: The set shop cannot be read.
+              remedy: docs/operations/monitoring.md#tenureconfigunreadable
+      - {alertname: TenureConfigUnreadable, eval_time: 22m, exp_alerts: []}
+      - {alertname: TenureProblemsUnchecked, eval_time: 15m, exp_alerts: []}
+      - alertname: TenureProblemsUnchecked
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: tenure, area: jobs}
+            exp_annotations:
+              summary: No agent can check the jobs for problems.
+              remedy: docs/operations/monitoring.md#tenureproblemsunchecked
+      - {alertname: TenureProblemsUnchecked, eval_time: 22m, exp_alerts: []}

@@ -23,6 +23,13 @@
 //! # }
 //! ```
 //!
+//! # Time limits and overlaps
+//!
+//! [`Job::timeout`] limits each run, and [`Job::no_overlap`] skips times while a run continues. [`Job::perform`] enforces both.
+//!
+//! The record of a run then has `timeout_ms`, and `timed_out` or `skipped`. A runner adds `lost` to a run whose runner has lost its lease.
+//! The cluster's timeline shows each run that has timed out, is lost, or has an exit code other than 0.
+//!
 //! # Repairs and clocks
 //!
 //! | problem | result |
@@ -62,6 +69,8 @@ mod job;
 pub(crate) mod keys;
 mod listing;
 mod notice;
+pub(crate) mod overview;
+mod recent;
 mod removal;
 mod run;
 mod schedule;
@@ -74,7 +83,7 @@ pub use keys::key_ranges;
 pub use listing::{Listed, Listing, history, list};
 pub use notice::JobNotice;
 pub use removal::remove;
-pub use run::{Record, Run};
+pub use run::{Record, Run, Stop};
 pub use schedule::{Schedule, ScheduleError};
 pub(crate) use status::status_page;
 pub use status::{Gap, Status, status, statuses};

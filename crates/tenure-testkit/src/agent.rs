@@ -142,6 +142,6 @@ impl TestAgent {
 
     /// The name omits `tenure_agent_`.
     pub async fn metric(&self, name: &str) -> f64 {
-        metrics::sum(&self.get("/metrics").await.ok().text(), &format!("tenure_agent_{name} "))
+        metrics::sum(&self.get("/metrics?problems=false").await.ok().text(), &format!("tenure_agent_{name} "))
     }
 }

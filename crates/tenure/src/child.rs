@@ -72,7 +72,7 @@ pub use self::{
 use crate::{os, print};
 
 /// How long processes may take to end after SIGTERM, if no lock is held for them.
-const LEFTOVERS_MAX: Duration = Duration::from_secs(10);
+pub const LEFTOVERS_MAX: Duration = Duration::from_secs(10);
 
 /// The deadline is checked more often as it gets closer.
 const TICK_MIN: Duration = Duration::from_millis(5);
@@ -157,6 +157,7 @@ impl Options<'_> {
             killer: Killer::default(),
             terminal,
             status: None,
+            received: Vec::new(),
             is_overdue: false,
             has_ended: false,
         })
@@ -196,6 +197,8 @@ pub struct Child {
     /// The terminal's settings before the command. A command that is killed cannot restore them.
     terminal: Option<Termios>,
     status: Option<ExitStatus>,
+    /// The signals that [`Child::wait_or_stop`] has passed on.
+    received: Vec<Signal>,
     is_overdue: bool,
     has_ended: bool,
 }
@@ -215,17 +218,16 @@ impl Child {
     }
 
     /// Like [`Child::wait`], for callers that run commands repeatedly. Also returns the signal after which they should exit: one that asks
-    /// to stop, or one that has ended the command.
-    pub async fn wait_or_stop(mut self, signals: &mut Signals) -> (ExitStatus, Option<Signal>) {
-        let mut received = Vec::new();
+    /// to stop, or one that has ended the command. Cancel-safe.
+    pub async fn wait_or_stop(&mut self, signals: &mut Signals) -> (ExitStatus, Option<Signal>) {
         loop {
             match self.next(signals).await {
-                Event::Signal(signal) if !received.contains(&signal) => received.push(signal),
+                Event::Signal(signal) if !self.received.contains(&signal) => self.received.push(signal),
                 Event::Signal(_) | Event::Leftovers => {}
                 Event::Ended(status) => {
                     let is_final =
                         |signal: &Signal| is_stop(*signal) || status.signal() == Some(signal.as_raw());
-                    return (status, received.into_iter().find(is_final));
+                    return (status, self.received.iter().copied().find(is_final));
                 }
             }
         }

@@ -14,7 +14,7 @@ pub const DIFFERENT: u8 = 1;
 pub const USAGE: u8 = 2;
 pub const NOT_FOUND: u8 = 3;
 pub const CONFLICT: u8 = 4;
-/// A comparison has found no difference, but there may be one.
+/// No difference or problem was found, but there may be one.
 pub const INCOMPLETE: u8 = 5;
 pub const DAMAGED: u8 = 65;
 pub const NO_CLUSTER: u8 = 69;

@@ -54,12 +54,15 @@ pub struct Entry {
     /// The lease of the last run. Older programs drop it. Their leases are not used, because another user may have granted them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
+    /// The times of the runs that had not ended when the last one started, and of the one that had ended last. Older programs drop them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_runs: Vec<i64>,
 }
 
 impl Entry {
     pub fn new(schedule: &Schedule, now: i64) -> Entry {
         let stored = Stored { every: schedule.every(), zone: schedule.zone(), last: now };
-        Entry { stored, since: Some(now), runners: Vec::new(), history: None }
+        Entry { stored, since: Some(now), runners: Vec::new(), history: None, earlier_runs: Vec::new() }
     }
 
     /// `None` if it is invalid, or if this machine does not know its zone.

@@ -3,7 +3,7 @@
 
 mod check;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use tenure_client::{Client, Compare, Get, LeaseId, Put, Session, Txn};
 use tokio::{
@@ -20,6 +20,7 @@ use super::{
     error::CronError,
     keys::{check_name, encode, job_key, parse, read, run_key},
     notice::{JobNotice, Reporter},
+    recent::times_to_keep,
     run::{Record, Run, grant_history},
     schedule::Schedule,
 };
@@ -47,6 +48,8 @@ pub struct Job {
     name: String,
     schedule: Schedule,
     missed: Missed,
+    timeout: Option<Duration>,
+    may_overlap: bool,
     runner: Runner,
     /// `None` while the store has been full since the start.
     session: Option<Session>,
@@ -58,6 +61,8 @@ pub struct Job {
     settled: Option<i64>,
     /// The last run that this process has tried to get. The answer may have been lost.
     tried: Option<Run>,
+    /// The time of the last run that this process got.
+    own_time: Option<i64>,
     reporter: Reporter,
     /// The lasting problems that the last check found. They are not reported again.
     problems: Vec<JobNotice>,
@@ -92,6 +97,8 @@ impl Job {
             name: name.to_owned(),
             schedule,
             missed,
+            timeout: None,
+            may_overlap: true,
             runner,
             session: None,
             clock: Clock::default(),
@@ -99,6 +106,7 @@ impl Job {
             stored: None,
             settled: None,
             tried: None,
+            own_time: None,
             first_notices: Some(reporter.notices.subscribe()),
             reporter,
             problems: Vec::new(),
@@ -112,6 +120,18 @@ impl Job {
             }
             checked => checked.map(|_| job),
         }
+    }
+
+    /// Gives each run of this process a time limit. Pass the runs to [`Job::perform`], or watch [`Run::must_stop`].
+    pub fn timeout(self, timeout: Duration) -> Job {
+        Job { timeout: Some(timeout), ..self }
+    }
+
+    /// Skips a time if an earlier run has not ended. That is recorded, and is no failure. Set this in all processes of the job.
+    ///
+    /// As with a lock, a run must stop if its process cannot renew its lease. Pass the runs to [`Job::perform`], or watch [`Run::must_stop`].
+    pub fn no_overlap(self) -> Job {
+        Job { may_overlap: false, ..self }
     }
 
     /// The reason while the cluster is unreachable; `None` while it works. This is only information for people.
@@ -139,6 +159,7 @@ impl Job {
             match self.try_for_run().await {
                 Ok(Some(run)) => {
                     self.settled = Some(run.scheduled());
+                    self.own_time = Some(run.scheduled());
                     self.reporter.written();
                     return Ok(run);
                 }
@@ -147,14 +168,38 @@ impl Job {
         }
     }
 
+    /// Does the work of a run, and records the exit code that it returns. If the run [must stop](Run::must_stop), `work` is dropped. Fails
+    /// only if the job was removed meanwhile.
+    pub async fn perform(&mut self, run: Run, work: impl Future<Output = i32>) -> Result<(), CronError> {
+        let mut performed = pin!(async {
+            let result = tokio::select! {
+                biased;
+                why = run.must_stop() => Err(why),
+                code = work => Ok(code),
+            };
+            match result {
+                Ok(code) => run.end(code).await,
+                Err(why) => run.end_stopped(why).await,
+            }
+        });
+        tokio::select! {
+            done = &mut performed => done,
+            removed = self.maintain() => performed.await.and(Err(removed)),
+        }
+    }
+
     /// Keeps this runner listed and the job's key repaired, but takes no run. Use it during a long run. Returns only if the job was removed.
+    /// With [`Job::no_overlap`], it also records the skipped times.
     ///
     /// This method is cancel safe.
     pub async fn maintain(&mut self) -> CronError {
+        let mut pause = self.pause_after(self.clock.now(), &Ok(()));
         loop {
             // `check_at` stays in the past, so that `next` looks for a run at once.
-            sleep(millis(CHECK_PAUSE_MS)).await;
-            let outcome = self.check().await.map(drop);
+            sleep(if self.may_overlap { millis(CHECK_PAUSE_MS) } else { pause }).await;
+            let began = self.clock.now();
+            let outcome = self.check_and_skip().await.map(drop);
+            pause = self.pause_after(began, &outcome);
             if let Err(removed) = self.report(outcome) {
                 return removed;
             }
@@ -167,14 +212,17 @@ impl Job {
         Ok(session.close().await?)
     }
 
-    /// A time may have become due since the last check `began`. Then the next one follows at once.
     fn plan_check(&mut self, began: i64, outcome: Result<(), CronError>) -> Result<(), CronError> {
+        self.check_at = Instant::now() + self.pause_after(began, &outcome);
+        self.report(outcome)
+    }
+
+    /// A time may have become due since the last check `began`. Then the next one follows at once.
+    fn pause_after(&self, began: i64, outcome: &Result<(), CronError>) -> Duration {
         let next = self.schedule.next(began.min(self.clock.now()));
         let left_ms = next.map_or(i64::MAX, |next| next * 1000 - self.clock.now_ms());
         let pause_ms = if left_ms > CHECK_LEAD_MS { left_ms - CHECK_LEAD_MS } else { left_ms };
-        let pause = if outcome.is_ok() { millis(pause_ms.min(CHECK_PAUSE_MS)) } else { RETRY_PAUSE };
-        self.check_at = Instant::now() + pause;
-        self.report(outcome)
+        if outcome.is_ok() { millis(pause_ms.min(CHECK_PAUSE_MS)) } else { RETRY_PAUSE }
     }
 
     /// Passes on only the error that ends a runner.
@@ -190,13 +238,36 @@ impl Job {
     /// Returns `None` if no time is due for this process.
     async fn try_for_run(&mut self) -> Result<Option<Run>, CronError> {
         loop {
-            let checked = self.check().await?;
+            let checked = self.check_and_skip().await?;
             if let Some(run) = self.recover_tried().await? {
                 return Ok(Some(run));
             }
             let Some(due) = self.due(&checked).await? else { return Ok(None) };
-            if self.claim(due, checked).await? {
+            let record = self.new_record(due);
+            let session = self.session.clone().filter(|_| !self.may_overlap);
+            let key = run_key(&self.name, due);
+            self.tried = Some(Run::new(&self.client, &self.reporter, key, record.clone(), session));
+            if self.claim(&record, checked).await? {
                 return Ok(self.tried.take());
+            }
+        }
+    }
+
+    /// Checks the job, and skips a time whose run would overlap with another. So a time that is still due may run.
+    async fn check_and_skip(&mut self) -> Result<Checked, CronError> {
+        loop {
+            let checked = self.check().await?;
+            if self.may_overlap || !checked.runs.iter().any(Record::is_running) {
+                return Ok(checked);
+            }
+            let Some(time) = self.due(&checked).await? else { return Ok(checked) };
+            let new = self.new_record(time);
+            let ended_at_unix_ms = Some(new.started_at_unix_ms);
+            if self
+                .claim(&Record { skipped: true, ended_at_unix_ms, exit_code: Some(0), ..new }, checked)
+                .await?
+            {
+                self.reporter.notify(JobNotice::Skipped { time });
             }
         }
     }
@@ -205,7 +276,8 @@ impl Job {
     async fn recover_tried(&mut self) -> Result<Option<Run>, CronError> {
         let Some(tried) = &self.tried else { return Ok(None) };
         let Some(kv) = read(&self.client, tried.key.clone()).await? else { return Ok(None) };
-        let is_own = parse::<Record>(&kv).is_ok_and(|record| record.session == tried.record.session);
+        let is_own = parse::<Record>(&kv)
+            .is_ok_and(|record| record.session == tried.record.session && !record.skipped);
         Ok(self.tried.take().filter(|_| is_own))
     }
 
@@ -223,9 +295,25 @@ impl Job {
         Ok(None)
     }
 
-    /// Returns false if another process has got the run, or has changed the entry.
-    async fn claim(&mut self, due: i64, checked: Checked) -> Result<bool, CronError> {
-        let Checked { mut entry, mod_revision, .. } = checked;
+    fn new_record(&self, scheduled: i64) -> Record {
+        Record {
+            scheduled,
+            host: self.runner.host.clone(),
+            session: self.runner.session.clone(),
+            started_at_unix_ms: self.clock.now_ms(),
+            ended_at_unix_ms: None,
+            exit_code: None,
+            timeout_ms: self.timeout.map(|limit| limit.as_millis().try_into().unwrap_or(u64::MAX)),
+            timed_out: false,
+            skipped: false,
+            lost: false,
+        }
+    }
+
+    /// Creates the key of a run. Returns false if another process has done so, or has changed the entry.
+    async fn claim(&self, record: &Record, checked: Checked) -> Result<bool, CronError> {
+        let Checked { mut entry, mod_revision, runs, .. } = checked;
+        let due = record.scheduled;
         let shared = self.shared_lease(&entry, due).await?;
         let lease = match shared {
             Some(lease) => lease,
@@ -233,20 +321,12 @@ impl Job {
         };
         entry.stored.last = due;
         entry.history = Some(lease.to_string());
-        let record = Record {
-            scheduled: due,
-            host: self.runner.host.clone(),
-            session: self.runner.session.clone(),
-            started_at_unix_ms: self.clock.now_ms(),
-            ended_at_unix_ms: None,
-            exit_code: None,
-        };
+        entry.earlier_runs = times_to_keep(&runs);
         let key = run_key(&self.name, due);
         let txn = self
             .replace(&entry, mod_revision)
             .when(Compare::create_revision(key.clone()).equal(0))
-            .then(Put::new(key.clone(), encode(&record)).lease(lease));
-        self.tried = Some(Run::new(&self.client, &self.reporter, key, record));
+            .then(Put::new(key, encode(record)).lease(lease));
         let outcome = self.client.txn(txn).await;
         let has_failed = match &outcome {
             Ok(response) => !response.succeeded,

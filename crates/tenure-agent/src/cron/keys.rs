@@ -24,6 +24,11 @@ pub fn job_key(job: &str) -> String {
     format!("{JOBS}{job}")
 }
 
+/// The name of the job that has this entry.
+pub fn job_name(entry: &KeyValue) -> String {
+    String::from_utf8_lossy(&entry.key[JOBS.len()..]).into_owned()
+}
+
 pub fn runs_prefix(job: &str) -> String {
     format!("{RUNS}{job}/")
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use tenure_client::{
-    Client, Get, KeyRange, LeaseId,
+    Client, Get, KeyRange,
     etcdserverpb::range_request::{SortOrder, SortTarget},
     mvccpb::KeyValue,
 };
@@ -11,7 +11,7 @@ use super::{
     clock::local_ms,
     entry::{Entry, Stored, has_ended},
     error::CronError,
-    keys::{JOBS, job_key, parse, read, run_key, runs_prefix},
+    keys::{JOBS, job_key, job_name, parse, read, run_key, runs_prefix},
     run::Record,
 };
 
@@ -75,7 +75,7 @@ pub async fn entries_from(
 }
 
 async fn read_entries(client: &Client, get: Get) -> Result<Vec<(String, Entry)>, CronError> {
-    let named = |kv: &KeyValue| Ok((String::from_utf8_lossy(&kv.key[JOBS.len()..]).into_owned(), parse(kv)?));
+    let named = |kv: &KeyValue| Ok((job_name(kv), parse(kv)?));
     client.get(get).await?.kvs.iter().map(named).collect()
 }
 
@@ -101,10 +101,8 @@ impl Listing {
 
     async fn read(client: &Client, kv: &KeyValue) -> Result<Listing, CronError> {
         let record: Record = parse(kv)?;
-        // Scripts record runs without a session.
-        let is_lost = record.ended_at_unix_ms.is_none()
-            && record.session.parse::<LeaseId>().is_ok()
-            && has_ended(client, &record.session).await?;
+        let is_lost =
+            record.lost || record.running_session().is_some() && has_ended(client, &record.session).await?;
         Ok(Listing { record, is_lost })
     }
 }

@@ -30,6 +30,10 @@ pub enum JobNotice {
     Finished,
     /// The job does not run for this time, because it is too late.
     Missed { time: i64 },
+    /// The job does not run for this time, because an earlier run continues; see [`Job::no_overlap`](super::Job::no_overlap).
+    Skipped { time: i64 },
+    /// The runner of this run has lost its lease. This runner has recorded that.
+    LostRun { time: i64, host: String },
     /// The clock of this machine is wrong, so the job uses that of the cluster.
     WrongClock { ahead_s: i64 },
     /// The job's key contains a time in the future. Unless `is_ignored`, this runner leaves the job to the one that wrote it.
@@ -60,6 +64,12 @@ impl fmt::Display for JobNotice {
             }
             JobNotice::Finished => write!(f, "the schedule has no future time"),
             JobNotice::Missed { time } => write!(f, "missed {}; waiting for the next time", date(time)),
+            JobNotice::Skipped { time } => {
+                write!(f, "skipped {}, because an earlier run continues", date(time))
+            }
+            JobNotice::LostRun { time, host } => {
+                write!(f, "{host:?} lost contact during the run for {}", date(time))
+            }
             JobNotice::WrongClock { ahead_s } => {
                 let seconds = ahead_s.abs();
                 let side = if *ahead_s > 0 { "ahead" } else { "behind" };

@@ -1,12 +1,20 @@
 //! One run of a job, and its record.
 
-use std::time::Instant;
+use std::{
+    future::pending,
+    ops::Not,
+    time::{Duration, Instant},
+};
 
 use serde::{Deserialize, Serialize};
-use tenure_client::{Client, ClientError, Compare, LeaseId, Put, Txn, leases::NewLease};
+use tenure_client::{Client, ClientError, Compare, LeaseId, Put, Session, Txn, leases::NewLease};
 use tokio::time::sleep;
 
 use super::{DAY_S, HISTORY_S, RETRY_PAUSE, error::CronError, keys::encode, notice::Reporter};
+
+/// Older programs show only the exit code of a stopped run. These are the codes of `timeout` and of `tenure lock run`.
+const TIMED_OUT_CODE: i32 = 124;
+const LOST_CODE: i32 = 75;
 
 /// What is stored about a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -23,6 +31,39 @@ pub struct Record {
     pub ended_at_unix_ms: Option<i64>,
     /// `None` until the process has recorded the end.
     pub exit_code: Option<i32>,
+    /// The time limit of the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout_ms: Option<u64>,
+    /// It was stopped at its time limit.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub timed_out: bool,
+    /// Nothing ran, because an earlier run had not ended. The exit code is 0.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub skipped: bool,
+    /// Its runner has died, or lost contact with the cluster. A runner that comes back replaces this with the result.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub lost: bool,
+}
+
+impl Record {
+    pub(super) fn is_running(&self) -> bool {
+        self.ended_at_unix_ms.is_none() && !self.lost
+    }
+
+    /// The lease that shows whether the run continues. Scripts record runs without one.
+    pub(super) fn running_session(&self) -> Option<LeaseId> {
+        self.session.parse().ok().filter(|_| self.is_running())
+    }
+}
+
+/// Why the work of a run must stop before it is done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stop {
+    /// It has reached its [time limit](super::Job::timeout).
+    TimedOut,
+    /// It [must not overlap](super::Job::no_overlap) with the next run, and the lease of its runner is at risk or lost.
+    LostContact,
 }
 
 /// A run that this process has claimed. No other process gets it. Do the work, and then call [`Run::end`].
@@ -33,18 +74,60 @@ pub struct Run {
     reporter: Reporter,
     pub(super) key: String,
     pub(super) record: Record,
+    session: Option<Session>,
     /// The wall clock may be wrong, or change during the run.
     started: Instant,
 }
 
 impl Run {
-    pub(super) fn new(client: &Client, reporter: &Reporter, key: String, record: Record) -> Run {
-        Run { client: client.clone(), reporter: reporter.clone(), key, record, started: Instant::now() }
+    pub(super) fn new(
+        client: &Client,
+        reporter: &Reporter,
+        key: String,
+        record: Record,
+        session: Option<Session>,
+    ) -> Run {
+        Run {
+            client: client.clone(),
+            reporter: reporter.clone(),
+            key,
+            record,
+            session,
+            started: Instant::now(),
+        }
     }
 
     /// The time for which it was scheduled. Unix time in seconds.
     pub fn scheduled(&self) -> i64 {
         self.record.scheduled
+    }
+
+    /// The time until its limit, if the job has one.
+    pub fn time_left(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.record.timeout_ms?).saturating_sub(self.started.elapsed()))
+    }
+
+    /// With [`Job::no_overlap`](super::Job::no_overlap), the session that keeps other runs from starting.
+    pub fn session(&self) -> Option<&Session> {
+        self.session.as_ref()
+    }
+
+    /// Waits until the work must stop. Stop it, and then call [`Run::end_stopped`]. [`Job::perform`](super::Job::perform) does all this.
+    ///
+    /// This method is cancel safe.
+    pub async fn must_stop(&self) -> Stop {
+        tokio::select! {
+            biased;
+            () = wait_if_some(self.time_left().map(sleep)) => Stop::TimedOut,
+            () = wait_if_some(self.session().map(Session::at_risk)) => Stop::LostContact,
+        }
+    }
+
+    /// Like [`Run::end`], for work that was stopped. The run counts as failed.
+    pub async fn end_stopped(mut self, why: Stop) -> Result<(), CronError> {
+        self.record.timed_out = why == Stop::TimedOut;
+        self.record.lost = why == Stop::LostContact;
+        self.end(if why == Stop::TimedOut { TIMED_OUT_CODE } else { LOST_CODE }).await
     }
 
     /// Records the end. While the cluster is unreachable or refuses the write, this waits, and the job reports why.
@@ -62,6 +145,14 @@ impl Run {
         }
         self.reporter.written();
         Ok(())
+    }
+}
+
+/// Never returns for `None`.
+async fn wait_if_some(event: Option<impl Future<Output = ()>>) {
+    match event {
+        Some(event) => event.await,
+        None => pending().await,
     }
 }
 

@@ -1,8 +1,10 @@
 //! Schedules in the syntax of cron, in a time zone.
 
+mod interval;
+
 use croner::{
     Cron,
-    parser::{CronParser, Seconds},
+    parser::{CronParser, CronParserBuilder, Seconds},
 };
 use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 
@@ -15,6 +17,8 @@ const OFFSET_S_MAX: i64 = 26 * 60 * 60;
 #[derive(Debug, Clone)]
 pub struct Schedule {
     cron: Cron,
+    /// The expression as it was given. In `cron`, numbers have replaced the names of weekdays.
+    written: String,
     zone: TimeZone,
     /// Whether the schedule names times of day, such as `30 2,14 * * *`, and not an interval, such as `*/5 * * * *`.
     is_fixed: bool,
@@ -26,7 +30,7 @@ pub struct Schedule {
 pub enum ScheduleError {
     /// The text is not a cron expression.
     #[error(
-        "{every:?} is not a schedule: {}; use minute, hour, day, month and weekday, as in \"0 3 * * *\"",
+        "{every:?} is not a schedule: {}; use minute, hour, day, month and weekday, as in \"0 3 * * *\", or an interval such as 5m",
         .why.trim_end_matches('.')
     )]
     Syntax { every: String, why: String },
@@ -36,13 +40,26 @@ pub enum ScheduleError {
     /// The time zone is unknown.
     #[error("{0:?} is not a time zone; use a name such as Europe/Berlin or UTC")]
     Zone(String),
+    /// No cron expression has this interval.
+    #[error(
+        "{0:?} is not a schedule: an interval must be whole seconds that divide a minute, minutes that divide an hour, or hours that \
+         divide a day, such as 30s, 5m or 6h; for other times, use a cron expression such as \"0 3 * * MON\""
+    )]
+    Interval(String),
 }
 
 impl Schedule {
     /// Parses a schedule. `every` is a cron expression with five fields, or six if it begins with seconds. `zone` is a name such as
     /// `Europe/Berlin`. A schedule without a future time is refused.
+    ///
+    /// `every` can also be an interval that divides a minute, an hour or a day. For example, `5m` means `*/5 * * * *`.
     pub fn parse(every: &str, zone: &str) -> Result<Schedule, ScheduleError> {
-        let schedule = Schedule::read(every, zone)?;
+        let schedule = Schedule::read(every, zone).or_else(|error| {
+            let interval = tenure_text::duration(every.trim(), None).map_err(|_| error)?;
+            let expression =
+                interval::expression(interval).ok_or_else(|| ScheduleError::Interval(every.to_owned()))?;
+            Schedule::read(&expression, zone)
+        })?;
         match schedule.next(local_ms() / 1000) {
             Some(_) => Ok(schedule),
             None => Err(ScheduleError::Never(every.to_owned())),
@@ -51,16 +68,15 @@ impl Schedule {
 
     /// Parses a schedule, even if all its times have passed.
     pub(super) fn read(every: &str, zone: &str) -> Result<Schedule, ScheduleError> {
-        let parser = CronParser::builder().seconds(Seconds::Optional).sloppy_ranges(true).build();
         let syntax = |why: croner::errors::CronError| ScheduleError::Syntax {
             every: every.to_owned(),
             why: why.to_string(),
         };
-        let cron = parser.parse(every.trim()).map_err(syntax)?;
+        let cron = parser().build().parse(every.trim()).map_err(syntax)?;
         let zone = TimeZone::get(zone).map_err(|_| ScheduleError::Zone(zone.to_owned()))?;
         let is_interval = |part: &str| part.contains('*') || (part.contains('/') && !part.contains('-'));
-        let is_fixed = !fields(&cron)[..3].iter().flat_map(|field| field.split(',')).any(is_interval);
-        Ok(Schedule { cron, zone, is_fixed })
+        let is_fixed = !fields(cron.as_str())[..3].iter().flat_map(|field| field.split(',')).any(is_interval);
+        Ok(Schedule { cron, written: every.trim().to_owned(), zone, is_fixed })
     }
 
     /// Whether that is this schedule, perhaps in another spelling.
@@ -69,22 +85,55 @@ impl Schedule {
         zone == self.zone() && (every == self.cron.as_str() || Schedule::read(every, zone).is_ok_and(is_same))
     }
 
-    /// A warning for people, if the same text means other days in a crontab. There, a day or weekday that starts with `*` requires that
-    /// both match, even if it has a step.
+    /// A warning for people, if the same text means other days in a crontab, in Quartz or in Spring.
     pub fn warning(&self) -> Option<String> {
+        let difference = self.either_day_difference().or_else(|| self.weekday_difference())?;
+        Some(format!("{:?} runs {difference}", self.written))
+    }
+
+    /// Spring requires that both the day and the weekday match. A crontab does if one of them starts with `*`, even if it has a step.
+    fn either_day_difference(&self) -> Option<String> {
         let pattern = &self.cron.pattern;
-        let fields = fields(&self.cron);
-        let day = fields[3];
-        let weekday = fields[5];
-        let is_either =
-            !(pattern.is_dom_wildcard() || pattern.is_dow_wildcard() || pattern.matches_dom_and_dow());
-        (is_either && (day.starts_with('*') || weekday.starts_with('*'))).then(|| {
-            format!(
-                "{:?} runs if the day of the month or the weekday matches, but in a crontab only if both match; \
-                 to require both, write the weekday as +{weekday}",
-                self.every()
-            )
-        })
+        if pattern.is_dom_wildcard() || pattern.is_dow_wildcard() || pattern.matches_dom_and_dow() {
+            return None;
+        }
+        let [_, _, _, day, _, weekday, ..] = fields(&self.written)[..] else { return None };
+        let other = match (day.starts_with('*') || weekday.starts_with('*'), self.has_seconds()) {
+            (true, true) => "a crontab and in Spring",
+            (true, false) => "a crontab",
+            (false, true) => "Spring",
+            (false, false) => return None,
+        };
+        Some(format!(
+            "if the day of the month or the weekday matches, but in {other} only if both match; \
+             to require both, write the weekday as +{weekday}"
+        ))
+    }
+
+    /// In Quartz, Sunday is 1. Its weekdays come with `?` as the day, and only it has years. In Spring, `*/2` starts on Monday.
+    fn weekday_difference(&self) -> Option<String> {
+        let fields = self.has_seconds().then(|| fields(&self.written))?;
+        let [_, _, _, day, _, weekday, year @ ..] = &fields[..] else { return None };
+        let here = self.description();
+        let difference = if weekday.contains("*/") && *weekday != "*/1" {
+            "Spring counts the steps from Monday".to_owned()
+        } else if *day == "?" || !year.is_empty() {
+            let there = in_words(&parser().alternative_weekdays(true).build().parse(&self.written).ok()?);
+            (there != here).then(|| format!("in Quartz {there}"))?
+        } else {
+            return None;
+        };
+        Some(format!("{here}, but {difference}; write weekdays as names, such as MON"))
+    }
+
+    /// The schedules of Quartz and Spring do, and those of a crontab do not.
+    fn has_seconds(&self) -> bool {
+        self.written.split_whitespace().count() > 5
+    }
+
+    /// The schedule in English words, such as `at 09:00, on Monday`.
+    pub fn description(&self) -> String {
+        in_words(&self.cron)
     }
 
     /// The cron expression, such as `0 3 * * *`.
@@ -142,9 +191,20 @@ impl Schedule {
     }
 }
 
+fn parser() -> CronParserBuilder {
+    CronParser::builder().seconds(Seconds::Optional).sloppy_ranges(true)
+}
+
+/// croner's description, as a part of a sentence.
+fn in_words(cron: &Cron) -> String {
+    let sentence = cron.pattern.describe().replace("At every", "Every");
+    let mut letters = sentence.trim_end_matches('.').chars();
+    letters.next().map(|first| first.to_ascii_lowercase()).into_iter().chain(letters).collect()
+}
+
 /// Second, minute, hour, day of the month, month, weekday, and perhaps the year.
-fn fields(cron: &Cron) -> Vec<&str> {
-    let mut fields: Vec<_> = cron.as_str().split_whitespace().collect();
+fn fields(expression: &str) -> Vec<&str> {
+    let mut fields: Vec<_> = expression.split_whitespace().collect();
     if fields.len() == 5 {
         fields.insert(0, "0");
     }
@@ -224,6 +284,46 @@ mod tests {
         {
             assert_eq!(warning(every), None, "{every}");
         }
+    }
+
+    #[test]
+    fn other_days_in_quartz_or_spring_cause_a_warning() {
+        let warning = |every| Schedule::parse(every, "UTC").expect(every).warning();
+        for (every, text) in [
+            ("0 0 9 ? * 2 *", "on Tuesday, but in Quartz at 09:00, on Monday"),
+            ("0 0 9 ? * 2-6", "Quartz"),
+            ("0 0 9 ? * 6#3", "3rd Friday"),
+            ("0 0 9 ? * 6L", "last Friday"),
+            ("0 0 8 1-7 * SAT", "in Spring only if both match; to require both, write the weekday as +SAT"),
+            ("0 0 8 * * */2", "Spring"),
+        ] {
+            assert!(warning(every).is_some_and(|said| said.contains(text)), "{every}: {:?}", warning(every));
+        }
+        let crontab = ["0 9 * * 2", "0 8 1-7 * SAT"];
+        let named = ["0 0 9 ? * MON-FRI *", "0 0 9 ? * FRI#3", "0 0 9 ? * SAT,SUN", "0 0 8 1-7 * +SAT"];
+        let same = ["0 0 9 * * 1-5", "0 0 9 ? * 0", "0 0 9 ? * 1-7", "0 0 9 1 * ?", "0 0 9 ? * * *", "10s"];
+        for every in crontab.into_iter().chain(named).chain(same) {
+            assert_eq!(warning(every), None, "{every}");
+        }
+    }
+
+    #[test]
+    fn an_interval_is_stored_as_an_expression_with_even_gaps() {
+        for (every, stored) in [
+            ("1s", "* * * * * *"),
+            ("30s", "*/30 * * * * *"),
+            ("60s", "* * * * *"),
+            ("5m", "*/5 * * * *"),
+            ("1h", "0 * * * *"),
+            ("6h", "0 */6 * * *"),
+            ("1d", "0 0 * * *"),
+        ] {
+            assert_eq!(Schedule::parse(every, "UTC").expect(every).every(), stored);
+        }
+        for every in ["0s", "500ms", "1500ms", "7s", "90s", "45m", "90m", "5h", "2d"] {
+            assert!(matches!(Schedule::parse(every, "UTC"), Err(ScheduleError::Interval(_))), "{every}");
+        }
+        assert_eq!(Schedule::parse("5m", "UTC").expect("it is valid").description(), "every 5 minutes");
     }
 
     #[test]

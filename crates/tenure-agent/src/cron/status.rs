@@ -31,6 +31,8 @@ pub struct Status {
     /// The times of the current schedule without a run, in the last 7 days or since the last run. Only the last 10,080 times are checked.
     /// The oldest come first.
     pub missed: Vec<Gap>,
+    /// The schedule in English words. `None` if it is invalid.
+    pub description: Option<String>,
 }
 
 /// Successive scheduled times without a run. Unix times in seconds.
@@ -92,24 +94,30 @@ impl Status {
             entry.runners.push(Runner { host, every, zone, session, revision: 0 });
         }
         let differing_count = entry.schedule().map_or(0, |schedule| entry.differing(&schedule).count());
+        let description = entry.schedule().map(|schedule| schedule.description());
         let runners = Some(entry.runners).filter(|runners| is_known || !runners.is_empty());
-        Ok(Status { listed, runners, differing_count, missed })
+        Ok(Status { listed, runners, differing_count, missed, description })
     }
 }
 
 /// The times that should have the key of a run by now, the oldest first.
 fn past_times(entry: &Entry, now: i64) -> Vec<i64> {
-    let Some(schedule) = entry.schedule() else { return Vec::new() };
     let after = entry.since().max(entry.stored.last.min(now - HISTORY_S));
+    due_times(entry, after, now, TIME_COUNT_MAX)
+}
+
+/// The last times since `after` for which it is too late to start a run, the oldest first.
+pub fn due_times(entry: &Entry, after: i64, now: i64, count_max: usize) -> Vec<i64> {
+    let Some(schedule) = entry.schedule() else { return Vec::new() };
     let latest = schedule.last(now);
     let can_still_run = latest.is_some_and(|time| now - time <= LATE_S_MAX);
     let times = iter::successors(latest, |time| schedule.last(time - 1)).skip(can_still_run.into());
-    let mut times: Vec<_> = times.take_while(|time| *time > after).take(TIME_COUNT_MAX).collect();
+    let mut times: Vec<_> = times.take_while(|time| *time > after).take(count_max).collect();
     times.reverse();
     times
 }
 
-async fn gaps(client: &Client, job: &str, times: &[i64]) -> Result<Vec<Gap>, CronError> {
+pub async fn gaps(client: &Client, job: &str, times: &[i64]) -> Result<Vec<Gap>, CronError> {
     let Some(first_key) = times.iter().map(|time| run_key(job, *time)).min() else { return Ok(Vec::new()) };
     let range = KeyRange::between(first_key, KeyRange::prefix(runs_prefix(job)).range_end);
     let runs = client.get(Get::new(range).keys_only()).await?.kvs;

@@ -44,6 +44,10 @@ pub enum Outcome {
     },
     /// Its process has lost its lease.
     Lost,
+    /// It was stopped at its time limit.
+    TimedOut,
+    /// Nothing ran, because an earlier run had not ended.
+    Skipped,
 }
 
 /// A run, or successive times without one.
@@ -116,8 +120,16 @@ impl Entry {
 }
 
 impl Outcome {
-    fn of(run: &Listing) -> Outcome {
+    /// Whether the run has ended without success.
+    pub fn is_failure(&self) -> bool {
+        !matches!(self, Outcome::Running | Outcome::Skipped | Outcome::Exited { code: 0 })
+    }
+
+    pub(super) fn of(run: &Listing) -> Outcome {
         match run.record.exit_code {
+            _ if run.record.skipped => Outcome::Skipped,
+            _ if run.record.timed_out => Outcome::TimedOut,
+            _ if run.record.lost => Outcome::Lost,
             Some(code) => Outcome::Exited { code },
             None if run.is_lost => Outcome::Lost,
             None => Outcome::Running,
@@ -131,6 +143,8 @@ impl fmt::Display for Outcome {
             Outcome::Running => f.write_str("running"),
             Outcome::Exited { code } => write!(f, "exit code {code}"),
             Outcome::Lost => f.write_str("lost contact"),
+            Outcome::TimedOut => f.write_str("timed out"),
+            Outcome::Skipped => f.write_str("skipped"),
         }
     }
 }

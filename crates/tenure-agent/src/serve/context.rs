@@ -14,8 +14,8 @@ use super::{
     certificate::Certificate,
     consul_store::Store,
     copies::{
-        catalog::Catalog, changes::Changes, leader_poll::LeaderPoll, removals::Removals, sessions::Sessions,
-        sets::Sets,
+        catalog::Catalog, changes::Changes, leader_poll::LeaderPoll, problems::Problems, removals::Removals,
+        sessions::Sessions, sets::Sets,
     },
     local::{Local, host_name},
     metrics::Metrics,
@@ -26,7 +26,7 @@ use super::{
     tokens::Tokens,
 };
 use crate::{
-    reports::{clients::Sampler, locks::dated::Starts, status::Connections},
+    reports::{clients::Sampler, locks::dated::Starts, problems::Checker, status::Connections},
     services::Services,
 };
 
@@ -43,6 +43,9 @@ const PARSE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The list of members waits this long for one that hangs.
 const STATUS_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// In an outage, the report of problems waits this long for each request.
+const PROBLEMS_TIME_MAX: Duration = Duration::from_secs(3);
+
 /// For how long members count the requests of their clients.
 const CLIENTS_WINDOW: Duration = Duration::from_secs(1);
 
@@ -50,7 +53,7 @@ pub(super) struct Context {
     pub(super) client: Client,
     /// A client with a short timeout, so that a member that hangs does not delay the status of the others.
     pub(super) status_client: Client,
-    pub(super) member_connections: Connections,
+    pub(super) member_connections: Arc<Connections>,
     pub(super) client_sampler: Sampler,
     pub(super) lock_starts: Starts,
     pub(super) search_mutex: tokio::sync::Mutex<()>,
@@ -62,6 +65,7 @@ pub(super) struct Context {
     pub(super) hosts: Vec<String>,
     pub(super) services: Services,
     pub(super) catalog: Arc<Catalog>,
+    pub(super) problems: Problems,
     pub(super) removals: Removals,
     pub(super) local: Arc<Local>,
     pub(super) nodes: Arc<Nodes>,
@@ -89,12 +93,20 @@ impl Context {
         let services = Services::new(client.clone()).supervise_checks(settings.supervisor.clone());
         let local = Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?);
         let catalog = Arc::new(Catalog::new(services.clone()));
+        let status_client = client.with_request_timeout(STATUS_TIME_MAX);
+        let member_connections = Arc::default();
+        let checker = Checker::new(
+            client.with_request_timeout(PROBLEMS_TIME_MAX),
+            status_client.clone(),
+            Arc::clone(&member_connections),
+        );
         Ok(Context {
             tokens,
             certificate,
             hosts: settings.hosts.iter().cloned().chain([host_name()]).collect(),
             nodes: Arc::new(Nodes::new(client.with_write_ids(), &local, &catalog, &settings)),
             catalog,
+            problems: Problems::new(checker),
             removals: Removals::new(client.clone()),
             sessions: Arc::new(Sessions::new(client.clone(), &settings, &local.node.name)),
             local,
@@ -108,11 +120,11 @@ impl Context {
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
             parsed_bytes: Arc::new(Semaphore::new(PARSED_BYTES_MAX)),
-            status_client: client.with_request_timeout(STATUS_TIME_MAX),
+            status_client,
             compute_mutex: Arc::default(),
             lock_starts: Starts::default(),
             search_mutex: tokio::sync::Mutex::default(),
-            member_connections: Connections::default(),
+            member_connections,
             client_sampler: Sampler::new(&client.with_request_timeout(STATUS_TIME_MAX), CLIENTS_WINDOW),
             client,
             settings,

@@ -5,6 +5,7 @@ pub(super) mod catalog;
 pub(super) mod changes;
 pub(super) mod index;
 pub(super) mod leader_poll;
+pub(super) mod problems;
 pub(super) mod removals;
 pub(super) mod sessions;
 pub(super) mod sets;

@@ -3,6 +3,15 @@
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry, TextEncoder, core::Collector};
 use tenure_x509::Expiry;
 
+use crate::reports::problems::{Area, Report};
+
+/// Only problems of these kinds have their names in a label. Other names, such as those of leases, change too often.
+const NAMED_KIND_PREFIXES: [&str; 3] = ["service_", "job_", "set_"];
+
+/// Each agent has these series. Problems above the limits are counted without a name.
+const NAMES_PER_KIND_MAX: usize = 20;
+const NAME_BYTES_MAX: usize = 256;
+
 pub(super) struct Metrics {
     pub(super) requests: IntCounterVec,
     pub(super) dns_queries: IntCounterVec,
@@ -24,8 +33,13 @@ impl Metrics {
         }
     }
 
-    /// The counters, these gauges with their names and help, and the expiry of certificates, in the format of Prometheus.
-    pub(super) fn render(&self, gauges: &[(&str, &str, f64)], expiries: &[Expiry]) -> String {
+    /// The counters, these gauges with their names and help, the expiry of certificates, and the problems, in the format of Prometheus.
+    pub(super) fn render(
+        &self,
+        gauges: &[(&str, &str, f64)],
+        expiries: &[Expiry],
+        report: Option<&Report>,
+    ) -> String {
         let registry = Registry::new();
         let add = |metric: Box<dyn Collector>| registry.register(metric).expect("all names differ");
         add(Box::new(self.requests.clone()));
@@ -44,8 +58,44 @@ impl Metrics {
             certificates.with_label_values(&expiry.labels()).set(expiry.valid_until as f64);
         }
         add(Box::new(certificates));
+        if let Some(report) = report {
+            add(Box::new(problems(report)));
+            add(Box::new(unchecked(report)));
+        }
         TextEncoder::new().encode_to_string(&registry.gather()).expect("it writes to memory")
     }
+}
+
+fn problems(report: &Report) -> GaugeVec {
+    let help = "Problems in the whole cluster, as `tenure problems` shows them.";
+    let gauges = GaugeVec::new(options("problems", help), &["kind", "name"]).expect("valid names");
+    for (&kind, &count) in &report.counts {
+        let is_named = NAMED_KIND_PREFIXES.iter().any(|prefix| kind.starts_with(prefix));
+        let named = report
+            .problems
+            .iter()
+            .filter(|one| is_named && one.kind == kind && one.name.0.len() <= NAME_BYTES_MAX);
+        let unnamed = gauges.with_label_values(&[kind, ""]);
+        unnamed.set(count as f64);
+        for problem in named.take(NAMES_PER_KIND_MAX) {
+            gauges.with_label_values(&[kind, &problem.name.to_string()]).inc();
+            unnamed.dec();
+        }
+    }
+    gauges
+}
+
+fn unchecked(report: &Report) -> GaugeVec {
+    let help = "1 if an area was not checked completely, so that problems may be missing.";
+    let gauges =
+        GaugeVec::new(options("problems_unchecked", help), &["area", "reason"]).expect("valid names");
+    for area in Area::ALL {
+        gauges.with_label_values(&[area.name(), "failed"]).set(0.0);
+    }
+    for one in &report.unchecked {
+        gauges.with_label_values(&[one.area.name(), one.obstacle.kind()]).set(1.0);
+    }
+    gauges
 }
 
 fn options(name: &str, help: &str) -> Opts {

@@ -5,11 +5,9 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use serde::{Deserialize, Serialize};
 use tenure_client::{
     Cache, Client, Get, LeaseId, Put,
     leases::{Granted, NewLease},
-    mvccpb::KeyValue,
 };
 use tokio::{
     sync::watch,
@@ -23,7 +21,7 @@ use super::{
     problem::{Problem, Result},
     settings::Settings,
 };
-use crate::services::CheckState;
+pub(super) use crate::services::node::Node;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The server logs each refusal. A caller who needs the list ends this pause.
@@ -47,25 +45,6 @@ pub(super) struct Nodes {
     loss: watch::Sender<Option<Problem>>,
     /// The last copy, in the order of the names.
     pub(super) list: watch::Sender<Vec<Node>>,
-}
-
-/// The value of a node's key.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Node {
-    pub(super) name: String,
-    pub(super) address: String,
-    pub(super) version: String,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) checks: Vec<CheckState>,
-    #[serde(skip)]
-    pub(super) lease: i64,
-}
-
-impl Node {
-    pub(super) fn decode(record: &KeyValue) -> Option<Node> {
-        let node = Node { lease: record.lease, ..serde_json::from_slice(&record.value).ok()? };
-        (record.key == keys::node(&node.name)).then_some(node)
-    }
 }
 
 impl Nodes {
@@ -109,6 +88,11 @@ impl Nodes {
     pub(super) async fn until_joined(&self) {
         let has_joined = |own: &Result<_>| own.as_ref().err().is_none_or(Problem::is_store_full);
         let _ = self.own.subscribe().wait_for(|own| own.as_ref().is_some_and(has_joined)).await;
+    }
+
+    /// Whether this node is in the list. Only then is the list kept up to date.
+    pub(super) fn has_joined(&self) -> bool {
+        matches!(*self.own.borrow(), Some(Ok(_)))
     }
 
     /// Returns once this node has lost its lease. Then the sessions that depend on it may end.

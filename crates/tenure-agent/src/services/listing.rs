@@ -33,7 +33,7 @@ pub fn key_ranges(service: Option<&str>) -> Result<Vec<KeyRange>, NameError> {
 }
 
 /// The instances of a service, or of all.
-pub(super) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Change>, ClientError> {
+pub(crate) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Change>, ClientError> {
     let Prefixes { instances, maintenance } = Prefixes::of(service);
     let late = late::list(client, &instances).await?;
     // A full etcd 3.4 would refuse a transaction. Maintenance is read first, because a deregistration deletes it last.

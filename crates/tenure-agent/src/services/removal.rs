@@ -3,7 +3,7 @@
 
 use tenure_client::{
     LeaseId,
-    leases::{End, Lease, State},
+    leases::{End, Lease, ListRequest, State},
 };
 
 use super::{
@@ -17,7 +17,9 @@ pub(crate) struct Removal {
     pub(crate) service: String,
     pub(crate) id: String,
     pub(crate) why: Why,
+    #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the routes show it"))]
     pub(crate) lease: LeaseId,
+    pub(crate) granted_at_unix_ms: i64,
     pub(crate) end: End,
 }
 
@@ -35,6 +37,18 @@ impl Removal {
     /// Only leases that have a key with this prefix cause removals.
     pub(crate) const KEY_PREFIX: &str = INSTANCES;
 
+    /// Only this many of the newest removals are read.
+    pub(crate) const COUNT_MAX: usize = 10_000;
+
+    /// For how long a failed instance counts as lost.
+    const RECENT_MS: i64 = 3_600_000;
+
+    /// Asks for the leases of the newest removals.
+    pub(crate) fn request(limit: usize) -> ListRequest {
+        let key_prefix = Removal::KEY_PREFIX.into();
+        ListRequest { key_prefix, ended: true, limit: limit as u32, ..ListRequest::default() }
+    }
+
     /// The instances that have ended with this lease. A live lease has none.
     pub(crate) fn all_of(lease: &Lease) -> impl Iterator<Item = Removal> {
         lease.keys.iter().filter_map(move |key| {
@@ -47,8 +61,19 @@ impl Removal {
                 DEREGISTERED => Why::Deregistered,
                 _ => Why::Revoked,
             };
-            Some(Removal { service, id, why, lease: LeaseId(lease.id), end })
+            Some(Removal {
+                service,
+                id,
+                why,
+                lease: LeaseId(lease.id),
+                granted_at_unix_ms: lease.granted_at_unix_ms,
+                end,
+            })
         })
+    }
+
+    pub(crate) fn is_recent(&self, now_unix_ms: i64) -> bool {
+        now_unix_ms - self.end.at_unix_ms < Removal::RECENT_MS
     }
 
     /// Whether nobody has asked for the removal.

@@ -1,10 +1,11 @@
 //! Defines the arguments and help texts of `cron`.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::lease::holder;
+use crate::duration;
 
 /// Run scheduled jobs once in the whole cluster, or show them
 #[derive(Debug, Subcommand)]
@@ -35,17 +36,19 @@ pub enum Missed {
 /// A new schedule applies from now on. If machines have different schedules, that of the one that started last applies, and those with
 /// another one stand by.
 ///
-/// A run that takes longer than the interval does not keep other machines from starting the next one. To prevent this, use `lock run` in
-/// the command.
+/// A run that takes longer than the interval does not keep other machines from starting the next one. To prevent this, use --no-overlap on
+/// all machines. As under a lock, the command is then stopped if this program loses contact with the cluster.
 ///
 /// The command gets the environment variables TENURE_JOB and TENURE_SCHEDULED (Unix time). SIGTERM and SIGINT are passed to a running
 /// command. When it has ended, this program ends too.
 ///
 /// SIGQUIT works in the same way. During a run, other signals such as SIGHUP end this program only if they kill the command. If the
-/// command cannot be started, the run ends with code 126 or 127. A run continues during an outage, and its end is recorded later.
+/// command cannot be started, the run ends with code 126 or 127. Without --no-overlap, a run continues during an outage, and its end is
+/// recorded later.
 ///
 /// A schedule with seven fields starts with the seconds and ends with the year. A schedule without a future time is refused. "0 0 */2 * 1"
 /// runs on odd days and also on Mondays, unlike in a crontab. For Mondays that are odd days, write "0 0 */2 * +1".
+/// A schedule that means other days in Quartz or Spring causes a warning.
 ///
 /// For daylight saving time, a schedule is an interval if its second, minute or hour contains `*`, or a step without an end such as 0/5.
 /// All other schedules have fixed times.
@@ -57,11 +60,11 @@ pub enum Missed {
 Examples:
   tenure cron run nightly --every \"0 3 * * *\" -- ./report.sh
   tenure cron run invoices --every \"30 8 * * 1-5\" --tz Europe/Berlin --missed run -- ./invoices.sh
-  tenure cron run sync --every \"*/5 * * * *\" -- tenure lock run locks/sync --wait 0s -- ./sync.sh")]
+  tenure cron run sync --every 5m --no-overlap --timeout 30m -- ./sync.sh")]
 pub struct CronRun {
     /// Name of the job
     pub name: String,
-    /// When to run: minute, hour, day of the month, month and weekday (0 or 7 is Sunday). Seconds can come first
+    /// When to run: an interval such as 5m, or minute, hour, day of the month, month and weekday (0 or 7 is Sunday). Seconds can come first
     #[arg(long, value_name = "SCHEDULE", allow_hyphen_values = true)]
     pub every: String,
     /// Time zone of the schedule
@@ -70,6 +73,12 @@ pub struct CronRun {
     /// What to do if no machine could run the job within a minute after a scheduled time
     #[arg(long, value_enum, default_value = "skip")]
     pub missed: Missed,
+    /// Time limit of each run. Then all its processes get SIGTERM, and SIGKILL 10 s later
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
+    pub timeout: Option<Duration>,
+    /// Skip a time if an earlier run has not ended. This is not a failure
+    #[arg(long)]
+    pub no_overlap: bool,
     /// Name of this machine in the history [default: USER@HOST]
     #[arg(long, value_name = "TEXT", value_parser = holder())]
     pub host: Option<String>,

@@ -1,17 +1,18 @@
-//! The periodic check of a job's runner. It reads `/cron-jobs/<job>`, repairs its schedule and its list of runners, and reports
-//! problems.
+//! The periodic check of a job's runner. It reads `/cron-jobs/<job>`, repairs its schedule and its list of runners, marks the runs
+//! of dead runners as lost, and reports problems.
 
 use std::{collections::HashSet, mem::discriminant};
 
-use tenure_client::SessionState;
+use tenure_client::{Compare, Put, SessionState, Txn};
 
 use super::Job;
 use crate::cron::{
     clock::Verdict,
     entry::{Entry, Runner, Stored, ended_sessions, has_ended, has_ever_ended},
     error::CronError,
-    keys::{job_key, parse, read, run_key},
+    keys::{encode, job_key, parse, read, run_key},
     notice::JobNotice,
+    recent::RecentRuns,
     removal::was_job_removed,
     run::Record,
 };
@@ -24,6 +25,8 @@ pub struct Checked {
     pub now: i64,
     /// The job may run only for times after this one.
     pub reached: i64,
+    /// The runs that have not ended, and the last ones that have.
+    pub runs: Vec<Record>,
 }
 
 impl Job {
@@ -68,7 +71,38 @@ impl Job {
             self.report_problems(&entry, verdict, recorded);
             self.stored = Some(entry.stored.clone());
             let reached = if is_ahead { entry.reached_before(now) } else { entry.reached() };
-            return Ok(Checked { entry, mod_revision, now, reached });
+            let runs = self.check_runs(&entry).await?;
+            return Ok(Checked { entry, mod_revision, now, reached, runs });
+        }
+    }
+
+    /// Returns the recent runs, and records which of them are lost.
+    async fn check_runs(&self, entry: &Entry) -> Result<Vec<Record>, CronError> {
+        let recent = RecentRuns::read(&self.client, &[(&self.name, entry)]).await?;
+        let mut runs = Vec::new();
+        for (kv, mut run) in recent.of(&self.name, entry) {
+            if self.has_lost_its_runner(&run).await? {
+                run.lost = true;
+                let unchanged = Txn::new().when(Compare::mod_revision(kv.key.clone()).equal(kv.mod_revision));
+                let mark = unchanged.then(Put::new(kv.key.clone(), encode(&run)).ignore_lease());
+                // After an outage, this process still records the result of its own run.
+                if self.own_time != Some(run.scheduled) && self.client.txn(mark).await?.succeeded {
+                    self.reporter.notify(JobNotice::LostRun { time: run.scheduled, host: run.host.clone() });
+                }
+            }
+            runs.push(run);
+        }
+        Ok(runs)
+    }
+
+    async fn has_lost_its_runner(&self, run: &Record) -> Result<bool, CronError> {
+        if run.running_session().is_none() || run.session == self.runner.session {
+            Ok(false)
+        } else if self.may_overlap {
+            Ok(has_ended(&self.client, &run.session).await?)
+        } else {
+            // This costs more. But otherwise, a user who takes the ID of the lease would block the job.
+            Ok(has_ever_ended(&self.client, &run.session).await?)
         }
     }
 

@@ -6,6 +6,7 @@ use tenure_client::ClientError;
 use tenure_x509::Expiry;
 use tokio::task;
 
+use super::problems;
 use crate::serve::{
     context::Context,
     http::call::{Builder, Call, Response, content, json},
@@ -58,7 +59,10 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
     Ok(json(&json!({"healthy": false, "error": error})).with_status(StatusCode::SERVICE_UNAVAILABLE))
 }
 
-pub(in crate::serve) async fn metrics(Call { agent, .. }: Call) -> Result<Response> {
+pub(in crate::serve) async fn metrics(Call { agent, query, .. }: Call) -> Result<Response> {
+    let wants_problems = !query.has("problems") || query.switch("problems")?;
+    let problems = if wants_problems { problems::for_metrics(&agent).await } else { None };
+    let problems_age = problems.as_ref().map_or(f64::NAN, |checked| checked.age().as_secs_f64());
     let is_available = agent.leader_poll.leader().await.is_ok();
     let age = agent.catalog.age(None).await.map_or(f64::NAN, |age| age.as_secs_f64());
     let (own_count, missing_count) = agent.local.counts();
@@ -74,8 +78,10 @@ pub(in crate::serve) async fn metrics(Call { agent, .. }: Call) -> Result<Respon
         ("cached_sessions", "Web sessions in the cache.", session_count as f64),
         ("connections", "Open connections.", agent.connection_count() as f64),
         ("waiting_requests", "Blocked queries and streams of events.", agent.wait_count() as f64),
+        ("problems_age_seconds", "Time since the last check for problems.", problems_age),
     ];
-    let text = agent.metrics.render(&gauges, &expiries(&agent).await);
+    let report = problems.as_ref().map(|checked| &checked.report);
+    let text = agent.metrics.render(&gauges, &expiries(&agent).await, report);
     Ok(content("text/plain; version=0.0.4", text))
 }
 

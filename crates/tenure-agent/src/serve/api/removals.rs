@@ -23,9 +23,6 @@ use crate::{
     view,
 };
 
-/// For how long a service counts as lost.
-const LOST_FOR_MS: i64 = 3_600_000;
-
 #[derive(Serialize)]
 struct Removed {
     service: String,
@@ -78,7 +75,7 @@ pub(super) async fn lost(call: &Call) -> Result<Response> {
 }
 
 fn lost_page(paging: &Paging, mut groups: Vec<Group>, now_unix_ms: i64) -> Page<Lost> {
-    let has_failed = |one: &Removal| one.is_failure() && now_unix_ms - one.end.at_unix_ms < LOST_FOR_MS;
+    let has_failed = |one: &Removal| one.is_failure() && one.is_recent(now_unix_ms);
     groups.retain(|group| has_failed(&group[0]));
     paging.sort_and_cut(groups, |group| newest_first(&group[0])).map(|group| Lost {
         service: group[0].service.clone(),
@@ -125,7 +122,7 @@ async fn absent(agent: &Context, service: Option<&str>) -> Result<Vec<Arc<Remova
 
 fn page(paging: &Paging, removals: Vec<Arc<Removal>>) -> Page<Removed> {
     paging.sort_and_cut(removals, |one| newest_first(one)).map(|one| {
-        let Removal { service, id, why, lease, end } = Arc::unwrap_or_clone(one);
+        let Removal { service, id, why, lease, end, .. } = Arc::unwrap_or_clone(one);
         Removed { service, id, why, lease: lease.to_string(), end: end.into() }
     })
 }
@@ -145,7 +142,14 @@ mod tests {
         let count = |removals: &[(Why, i64)]| {
             let removal = |&(why, minutes_ago): &(Why, i64)| {
                 let end = End { at_unix_ms: -minutes_ago * 60_000, ..End::default() };
-                Arc::new(Removal { service: "web".into(), id: "a".into(), why, lease: LeaseId(1), end })
+                Arc::new(Removal {
+                    service: "web".into(),
+                    id: "a".into(),
+                    why,
+                    lease: LeaseId(1),
+                    granted_at_unix_ms: 0,
+                    end,
+                })
             };
             let paging = Paging { limit: 1, start: Vec::new() };
             lost_page(&paging, vec![removals.iter().map(removal).collect()], 0)

@@ -6,13 +6,14 @@
 use bytes::Bytes;
 use tenure_client::KeyRange;
 
+pub(in crate::serve) use crate::services::node::{NODES, key as node};
+
 /// The prefix of all keys that the agent needs for Consul's KV store, sessions and nodes.
 pub const CONSUL_PREFIX: &str = "/consul/";
 
 pub(super) const VALUES: &str = "/consul/kv/";
 pub(super) const DELAYS: &str = "/consul/lock-delays/";
 pub(in crate::serve) const SESSIONS: &str = "/consul/sessions/";
-pub(in crate::serve) const NODES: &str = "/consul/nodes/";
 
 /// The suffix for the flags and the lock index, unless both are 0.
 pub(super) const META: &str = "\0meta";
@@ -44,11 +45,6 @@ pub(in crate::serve) fn tree(prefix: &str) -> KeyRange {
 
 pub(super) fn delay(key: &str) -> Bytes {
     [DELAYS, key].concat().into()
-}
-
-/// As in Consul, the case of a node's name does not matter.
-pub(in crate::serve) fn node(name: &str) -> String {
-    format!("{NODES}{}", name.to_lowercase())
 }
 
 /// The prefix of the sessions that depend on checks of this node.

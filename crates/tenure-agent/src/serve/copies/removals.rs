@@ -10,14 +10,11 @@ use std::{
 
 use tenure_client::{
     Client,
-    leases::{Lease, ListRequest, WatchRequest},
+    leases::{Lease, WatchRequest},
 };
 use tokio::time::timeout;
 
 use crate::{serve::problem::Result, services::Removal};
-
-/// Above this limit, the oldest removals are forgotten.
-const REMOVALS_MAX: usize = 10_000;
 
 /// The copy is dropped after this time, because nobody may be interested any more.
 const KEPT_FOR: Duration = Duration::from_secs(600);
@@ -52,20 +49,14 @@ impl Removals {
 
     async fn follow(&self) -> Result<Arc<Recent>> {
         let recent = Arc::new(Recent::default());
-        let ended = |limit| ListRequest {
-            key_prefix: Removal::KEY_PREFIX.into(),
-            ended: true,
-            limit,
-            ..ListRequest::default()
-        };
         // A refused watch makes the client reconnect, which a refused list does not.
-        match self.client.list_leases(ended(1)).await {
+        match self.client.list_leases(Removal::request(1)).await {
             Err(error) if error.needs_upgrade() => return Ok(recent),
             probe => drop(probe?),
         }
         let request = WatchRequest { key_prefix: Removal::KEY_PREFIX.into(), ..WatchRequest::default() };
         let mut watcher = self.client.watch_leases(request).await?;
-        recent.add(&self.client.first_leases(ended(REMOVALS_MAX as u32)).await?.leases);
+        recent.add(&self.client.first_leases(Removal::request(Removal::COUNT_MAX)).await?.leases);
         let owned = Arc::clone(&recent);
         tokio::spawn(timeout(KEPT_FOR, async move {
             while let Ok(changes) = watcher.next().await
@@ -83,7 +74,7 @@ impl Recent {
         let mut all = self.lock();
         for one in leases.iter().flat_map(Removal::all_of) {
             all.insert((one.end.revision, one.service.clone(), one.id.clone()), Arc::new(one));
-            if all.len() > REMOVALS_MAX {
+            if all.len() > Removal::COUNT_MAX {
                 all.pop_first();
             }
         }
@@ -108,9 +99,9 @@ mod tests {
             ..Lease::default()
         };
         let recent = Recent::default();
-        recent.add(&(1..=REMOVALS_MAX as i64 + 2).rev().map(lease).collect::<Vec<_>>());
+        recent.add(&(1..=Removal::COUNT_MAX as i64 + 2).rev().map(lease).collect::<Vec<_>>());
         recent.add(&[lease(7), Lease { end: None, ..lease(0) }]);
         let all = recent.lock();
-        assert_eq!((all.len(), all.keys().next().map(|key| key.0)), (REMOVALS_MAX, Some(3)));
+        assert_eq!((all.len(), all.keys().next().map(|key| key.0)), (Removal::COUNT_MAX, Some(3)));
     }
 }

@@ -1,18 +1,18 @@
 //! `tenure cron run`: runs a user's command on a schedule. If several machines run the same job, only one of them starts each run.
 
-use std::{ffi::OsString, pin::pin};
+use std::{ffi::OsString, pin::pin, time::Duration};
 
 use anyhow::Result;
-use tenure_agent::cron::{Job, JobNotice, Missed, Run, Schedule};
-use tenure_client::Client;
+use tenure_agent::cron::{Job, JobNotice, Missed, Run, Schedule, Stop};
+use tenure_client::{Client, Session};
 use tokio::{
     sync::broadcast::{Receiver, error::RecvError},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::failure;
 use crate::{
-    child::{Child, Leftovers, Signals},
+    child::{Child, LEFTOVERS_MAX, Leftovers, Signals},
     cli,
     commands::{CLEANUP_TIMEOUT, user_and_host, watch::Outages},
     exit::{self, Failure},
@@ -24,7 +24,7 @@ use crate::{
 const CANNOT_EXECUTE: i32 = 126;
 
 pub async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
-    let cli::CronRun { name, every, tz, missed, host, command } = args;
+    let cli::CronRun { name, every, tz, missed, timeout: time_limit, no_overlap, host, command } = args;
     let schedule = Schedule::parse(&every, &tz).map_err(|error| Failure::Usage(error.to_string()))?;
     let missed = match missed {
         cli::Missed::Run => Missed::Run,
@@ -34,11 +34,19 @@ pub async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
     if let Some(warning) = schedule.warning() {
         print::warn(&format!("warning: {warning}"));
     }
+    let in_words = format!("{} ({})", schedule.description(), schedule.zone());
     let host = host.unwrap_or_else(user_and_host);
     let mut job = tokio::select! {
         job = Job::open(client, &name, schedule, missed, &host) => job.map_err(failure)?,
         _ = signals.next() => return Ok(()),
     };
+    if let Some(time_limit) = time_limit {
+        job = job.timeout(time_limit);
+    }
+    if no_overlap {
+        job = job.no_overlap();
+    }
+    print::note(&format!("{} runs {in_words}", shown(name.as_bytes())));
     if let Some(next) = job.next_time() {
         print::note(&format!("{} runs next at {}", shown(name.as_bytes()), date(next * 1000)));
     }
@@ -67,7 +75,9 @@ async fn report(name: String, mut outages: Outages, mut notices: Receiver<JobNot
         tokio::select! {
             () = outages.changed() => {}
             notice = notices.recv() => match notice {
-                Ok(notice @ JobNotice::Accepted) => print::note(&format!("{name}: {notice}")),
+                Ok(notice @ (JobNotice::Accepted | JobNotice::Skipped { .. })) => {
+                    print::note(&format!("{name}: {notice}"));
+                }
                 Ok(notice) => hint::warn(&format!("{name}: {notice}")),
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
@@ -83,17 +93,34 @@ struct Runner {
     is_stopping: bool,
 }
 
+/// How the command of a run has ended.
+enum End {
+    Exited(i32),
+    Stopped(Stop),
+}
+
 impl Runner {
     async fn perform(&mut self, run: Run) -> Result<()> {
         let name = shown(self.name.as_bytes());
         print::note(&format!("running {name}, scheduled for {}", date(run.scheduled() * 1000)));
-        let code = self.execute(run.scheduled()).await.unwrap_or_else(|error| {
+        let end = self.execute(&run).await.unwrap_or_else(|error| {
             print::warn(&format!("{name}: {error:#}"));
-            CANNOT_EXECUTE
+            End::Exited(CANNOT_EXECUTE)
         });
-        print::note(&format!("{name} ended with exit code {code}"));
+        match end {
+            End::Exited(code) => print::note(&format!("{name} ended with exit code {code}")),
+            End::Stopped(Stop::TimedOut) => print::warn(&format!("{name} timed out, and was stopped")),
+            End::Stopped(_) => {
+                print::warn(&format!("{name} was stopped, because its lease could not be renewed"))
+            }
+        }
 
-        let mut recorded = pin!(run.end(code));
+        let mut recorded = pin!(async {
+            match end {
+                End::Exited(code) => run.end(code).await,
+                End::Stopped(why) => run.end_stopped(why).await,
+            }
+        });
         if !self.is_stopping {
             tokio::select! {
                 done = &mut recorded => return done.map_err(failure),
@@ -106,15 +133,36 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns the exit code of the command.
-    async fn execute(&mut self, scheduled: i64) -> Result<i32> {
-        let child = Child::options(&self.command, Leftovers::Kill)
+    async fn execute(&mut self, run: &Run) -> Result<End> {
+        let mut options = Child::options(&self.command, Leftovers::Kill)
             .env("TENURE_JOB", &self.name)
-            .env("TENURE_SCHEDULED", scheduled.to_string())
-            .start()
-            .await?;
-        let (status, stop) = child.wait_or_stop(&mut self.signals).await;
-        self.is_stopping = stop.is_some();
-        Ok(exit::code_of_status(status).into())
+            .env("TENURE_SCHEDULED", run.scheduled().to_string());
+        if let Some(time_left) = time_until_kill(run) {
+            options = options.deadline(time_left);
+        }
+        let mut child = options.start().await?;
+        let mut stop = None;
+        let (status, signal) = loop {
+            tokio::select! {
+                biased;
+                why = run.must_stop(), if stop.is_none() => {
+                    stop = Some(why);
+                    child.terminate();
+                }
+                ended = child.wait_or_stop(&mut self.signals) => break ended,
+            }
+        };
+        self.is_stopping = signal.is_some();
+        Ok(stop.map_or(End::Exited(exit::code_of_status(status).into()), End::Stopped))
     }
+}
+
+/// A command that ignores SIGTERM is killed some time after its limit, or before another run can start. `None` if it has no such limits.
+fn time_until_kill(run: &Run) -> Option<impl Fn() -> Duration + use<>> {
+    let kill_at = run.time_left().map(|left| Instant::now() + left + LEFTOVERS_MAX);
+    let session = run.session().cloned();
+    (kill_at.is_some() || session.is_some()).then_some(move || {
+        let until_limit = kill_at.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()));
+        until_limit.min(session.as_ref().map_or(Duration::MAX, Session::remaining))
+    })
 }

@@ -100,6 +100,8 @@ fn a_wrong_schedule_is_refused() {
         (&["a", "--every", "0 25 * * *"][..], "is not a schedule"),
         (&["a", "--every", "0 0 30 2 *"], "never happens"),
         (&["a", "--every", "0 3 * * *", "--tz", "Mars"], "is not a time zone"),
+        (&["a", "--every", "7m"], "minutes that divide an hour"),
+        (&["a", "--every", "5m", "--timeout", "0s"], "--timeout"),
         (&["a/b", "--every", "0 3 * * *"], "must not contain a slash"),
     ] {
         let (code, said) = server.fails(&[&["cron", "run"], arguments, &["--", "true"]].concat());
@@ -115,4 +117,26 @@ fn a_signal_that_the_command_handles_does_not_end_the_runner() {
     assert_eq!(job.stdout.line(), "ready");
     job.signal(Signal::USR1);
     assert_eq!(job.stdout.line(), "ready");
+}
+
+#[test]
+fn a_time_limit_stops_all_processes_and_overlapping_times_are_skipped() {
+    let server = Server::start_any();
+    // The command reports success after SIGTERM, and the process that it starts ignores that signal.
+    let script = "trap '' TERM; sleep 1000 & trap 'exit 0' TERM; echo $!; wait";
+    let job = start_job(&server, "a", &["--every", "1s", "--timeout", "2s", "--no-overlap"], script);
+    let process = job.stdout.line().parse().expect("a process ID");
+    job.stderr.wait_for("tick timed out");
+    assert!(!is_alive(process));
+    let runs = wait_for_runs(&server, |runs| runs.first().is_some_and(|run| run["exit_code"] == 124));
+    assert_eq!(runs[0]["result"]["kind"], "timed_out");
+    assert_eq!((&runs[1]["result"]["kind"], &runs[1]["exit_code"]), (&json!("skipped"), &json!(0)));
+}
+
+#[test]
+fn a_runner_says_its_schedule_in_words_and_warns_about_quartz() {
+    let server = Server::start();
+    let job = start_job(&server, "a", &["--every", "0 0 9 ? * 2 *"], "true");
+    job.stderr.wait_for("but in Quartz at 09:00, on Monday");
+    job.stderr.wait_for("tick runs at 09:00, on Tuesday (UTC)");
 }

@@ -94,7 +94,7 @@ impl Agent {
     }
 
     pub fn metric(&self, name: &str) -> f64 {
-        let page = self.get("/metrics").ok().text();
+        let page = self.get("/metrics?problems=false").ok().text();
         let sample = page.lines().find_map(|line| line.strip_prefix(&format!("tenure_agent_{name} ")));
         sample.and_then(|value| value.parse().ok()).unwrap_or_else(|| panic!("no metric {name} in {page}"))
     }

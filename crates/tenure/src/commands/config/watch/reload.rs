@@ -79,7 +79,7 @@ impl Reload {
 
     /// Returns why the command failed, if it did.
     async fn run(&mut self) -> Result<Option<String>> {
-        let child = match Child::options(&self.command, Leftovers::Keep).start().await {
+        let mut child = match Child::options(&self.command, Leftovers::Keep).start().await {
             Ok(child) => child,
             Err(error) => return Ok(Some(format!("{error:#}"))),
         };
