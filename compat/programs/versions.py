@@ -2,7 +2,7 @@
 
 # Oldest first, each with its newest format of log entries.
 ENTRY_FORMATS = {"e668221": 6, "540c66fa": 8}
-CURRENT_ENTRY_FORMAT = 9
+CURRENT_ENTRY_FORMAT = 11
 VERSIONS = list(ENTRY_FORMATS)
 
 

@@ -251,6 +251,7 @@ fn same_again(key: &[u8], value: &[u8]) {
         Row::Installed => row::encode_installed(),
         Row::LeaseEnded(lease) => row::encode_change(&Change::LeaseEnded(lease.into())).expect("it is there"),
         Row::Archived(lease) => row::encode_change(&Change::Archived(lease.into())).expect("it is there"),
+        Row::Event(event) => row::encode_change(&Change::Event(event)).expect("it is there"),
         Row::Receipt(receipt) => row::encode_change(&Change::Receipt(receipt)).expect("it is there"),
         Row::User(user) => row::encode_change(&Change::Auth(AuthRow::User(user))).expect("it is there"),
         Row::Role(role) => row::encode_change(&Change::Auth(AuthRow::Role(role))).expect("it is there"),

@@ -10,4 +10,5 @@ pub(crate) mod liveness;
 pub(crate) mod log_loss;
 pub(crate) mod membership_acks;
 pub(crate) mod membership_checks;
+pub(crate) mod outages;
 pub(crate) mod stalls;

@@ -61,6 +61,7 @@ pub(crate) enum Kind {
     },
     Nothing,
     UseFormat,
+    Leadership,
     AllowCaches,
     Auth,
     Jump {
@@ -168,6 +169,7 @@ fn kind_of(proposal: &Proposal) -> Kind {
         Command::Nothing => Kind::Nothing,
         Command::Invalid(_) => Kind::Txn,
         Command::UseFormat { .. } => Kind::UseFormat,
+        Command::Leadership(_) => Kind::Leadership,
         Command::Write(write) => match write {
             Write::Put(_) => Kind::Put,
             Write::DeleteRange(_) | Write::Break(_) => Kind::DeleteRange,

@@ -145,6 +145,7 @@ fn op_of(kind: Kind) -> Option<Op> {
         | Kind::TakeOver
         | Kind::Nothing
         | Kind::UseFormat
+        | Kind::Leadership
         | Kind::AllowCaches
         | Kind::Jump { .. }
         | Kind::Auth => Op::Other,

@@ -1,7 +1,7 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 8)     1  kind of command
+//! 0  format version (1 to 9)     1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
@@ -14,6 +14,7 @@
 //! transactions in both places.
 
 mod convert;
+mod kind;
 
 use std::sync::Arc;
 
@@ -22,13 +23,14 @@ use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
     AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, Entry, Flaw, HISTORY_FORMAT, LEASES_FORMAT, LeaseStep,
-    MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp, Write,
+    MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp, TIMELINE_FORMAT, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteDigest, WriteId};
 use thiserror::Error;
 
 use self::convert::malformed;
 pub(crate) use self::convert::{ids_from_bytes, ids_to_bytes};
+use self::kind::Kind;
 use crate::formats::OLDEST;
 use crate::ids::ProposalId;
 
@@ -45,6 +47,8 @@ const STRICT: u8 = 6;
 const IDENTIFIED: u8 = 7;
 /// The same header as [`IDENTIFIED`], for [`HISTORY_FORMAT`].
 const HISTORY: u8 = 8;
+/// The same header again, for [`TIMELINE_FORMAT`].
+const TIMELINE: u8 = 9;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -96,7 +100,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {HISTORY}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {TIMELINE}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -117,106 +121,12 @@ impl From<prost::DecodeError> for EntryError {
     }
 }
 
-/// What follows the header. New kinds go to the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Nothing,
-    Put,
-    DeleteRange,
-    Txn,
-    Compact,
-    Scrub,
-    Grant,
-    Revoke,
-    LeaseStep,
-    TakeOver,
-    Alarm,
-    Member,
-    GrantAll,
-    Renew,
-    RevokeAll,
-    UseFormat,
-    Auth,
-    /// Its message is a `google.protobuf.BoolValue`: whether it is forced.
-    Jump,
-    /// Its message is that of [`Kind::RevokeAll`].
-    Release,
-    Break,
-    AllowCaches,
-}
-
 /// The values of an entry that only the leader knows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FromLeader {
     pub stamp: Option<Stamp>,
     pub quota_bytes: u64,
     pub unix_ms: u64,
-}
-
-impl Kind {
-    /// All kinds, indexed by the byte that encodes them.
-    const ALL: [Kind; 21] = [
-        Kind::Nothing,
-        Kind::Put,
-        Kind::DeleteRange,
-        Kind::Txn,
-        Kind::Compact,
-        Kind::Scrub,
-        Kind::Grant,
-        Kind::Revoke,
-        Kind::LeaseStep,
-        Kind::TakeOver,
-        Kind::Alarm,
-        Kind::Member,
-        Kind::GrantAll,
-        Kind::Renew,
-        Kind::RevokeAll,
-        Kind::UseFormat,
-        Kind::Auth,
-        Kind::Jump,
-        Kind::Release,
-        Kind::Break,
-        Kind::AllowCaches,
-    ];
-
-    /// The kind of an encoded entry.
-    fn of(data: &Bytes) -> Option<Kind> {
-        Kind::ALL.get(usize::from(*data.get(1)?)).copied()
-    }
-
-    /// The format of entries since which members can apply it. See [`crate::formats`].
-    fn format(self) -> u32 {
-        match self {
-            Kind::GrantAll | Kind::Renew | Kind::RevokeAll | Kind::UseFormat => LEASES_FORMAT,
-            Kind::Auth => AUTH_FORMAT,
-            Kind::Release | Kind::Break | Kind::AllowCaches => STRICT_FORMAT,
-            _ => OLDEST,
-        }
-    }
-
-    /// Whether an entry of another member needs more from the leader than the quota.
-    fn needs_leader(self) -> bool {
-        matches!(
-            self,
-            Kind::Grant | Kind::GrantAll | Kind::Renew | Kind::Revoke | Kind::RevokeAll | Kind::Auth
-        )
-    }
-
-    /// Whether an entry keeps its date. Those that end leases do, so that people can see when that was. So do all others of
-    /// [`LEASES_FORMAT`], and jumps.
-    fn is_dated(self) -> bool {
-        matches!(self, Kind::Revoke | Kind::LeaseStep | Kind::Jump | Kind::Release | Kind::AllowCaches)
-            || self.format() == LEASES_FORMAT
-    }
-
-    /// The oldest format version for this kind. Older versions refuse newer kinds for the format in their header, which they can name.
-    fn version(self) -> u8 {
-        match self.format() {
-            AUTH_FORMAT => NAMED,
-            LEASES_FORMAT => DATED,
-            _ => PLAIN,
-        }
-    }
 }
 
 impl Proposal {
@@ -300,6 +210,7 @@ impl Proposal {
             Command::TakeOver { grace } => {
                 self.frame(Kind::TakeOver, &log::TakeOver { term, grace: grace.0 })
             }
+            Command::Leadership(report) => self.frame(Kind::Leadership, &convert::leadership_to_log(*report)),
             Command::Jump { forced } => self.frame(Kind::Jump, forced),
             Command::UseFormat { format, history_id } => {
                 self.frame(Kind::UseFormat, &convert::format_to_log(*format, *history_id))
@@ -313,6 +224,7 @@ impl Proposal {
             _ if self.write_id.is_some() => RECEIPTS_FORMAT,
             Command::Write(write) => format_of_write(write, None),
             Command::UseFormat { format, .. } => *format,
+            Command::Leadership(_) => TIMELINE_FORMAT,
             _ => OLDEST,
         }
     }
@@ -321,7 +233,8 @@ impl Proposal {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match self.format() {
-            HISTORY_FORMAT.. => HISTORY,
+            TIMELINE_FORMAT.. => TIMELINE,
+            HISTORY_FORMAT => HISTORY,
             RECEIPTS_FORMAT => IDENTIFIED,
             STRICT_FORMAT => STRICT,
             BOUNDED_FORMAT => BOUNDING,
@@ -364,7 +277,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED..=HISTORY => 8,
+            DATED..=TIMELINE => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -447,6 +360,7 @@ impl Proposal {
             Kind::Alarm => convert::alarm_from_log(&log::Alarm::decode(data)?)?.into(),
             Kind::Member => Write::Member(convert::member_from_log(log::Member::decode(data)?)?).into(),
             Kind::UseFormat => convert::format_from_log(log::UseFormat::decode(data)?),
+            Kind::Leadership => convert::leadership_from_log(log::Leadership::decode(data)?),
             Kind::Jump => Command::Jump { forced: bool::decode(data)? },
             Kind::Auth => {
                 let (change, stamped) = convert::auth_from_log(log::Auth::decode(data)?)?;
@@ -555,6 +469,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&TIMELINE) => TIMELINE_FORMAT,
         Some(&HISTORY) => HISTORY_FORMAT,
         Some(&IDENTIFIED) => RECEIPTS_FORMAT,
         Some(&STRICT) => STRICT_FORMAT,
@@ -577,6 +492,7 @@ pub(crate) fn forwarded(data: &Bytes) -> Result<ProposalId, EntryError> {
         | Command::LeaseStep(_)
         | Command::TakeOver { .. }
         | Command::UseFormat { .. }
+        | Command::Leadership(_)
         | Command::Jump { .. } => Err(malformed("only a leader may propose this")),
     }
 }
@@ -589,9 +505,17 @@ pub(crate) fn adopt(data: &Bytes, leader: FromLeader) -> Bytes {
     {
         return Proposal { stamp, quota_bytes, unix_ms, ..proposal }.encode();
     }
-    let mut data = data.to_vec();
-    data[QUOTA_AT..HEADER_LEN].copy_from_slice(&quota_bytes.to_le_bytes());
-    data.into()
+    let mut header = data[..QUOTA_AT].to_vec();
+    header.extend_from_slice(&quota_bytes.to_le_bytes());
+    let mut rest = &data[HEADER_LEN..];
+    if unix_ms > 0 && Kind::of(data).is_some_and(Kind::is_dated) {
+        if header[0] >= DATED {
+            rest = &rest[size_of_val(&unix_ms)..];
+        }
+        header[0] = header[0].max(DATED);
+        header.extend_from_slice(&unix_ms.to_le_bytes());
+    }
+    [&header, rest].concat().into()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@
 //! | 8 | Strict caches, holder-only leases, releases, breaks, and stamped transactions. After `UseFormat`, expired overrides are archived. |
 //! | 9 | Writes with an ID. |
 //! | 10 | `UseFormat` has a history ID, and is logged again after a restore or a forced recovery. After it, ended leases have a limit in bytes. |
+//! | 11 | `Leadership`. After `UseFormat`, members record the timeline, and archive all expired leases. |
 //!
 //! A version that adds a kind of entry adds a format here. `Jump` needs none, because no older member is in the cluster when it is
 //! logged: older versions refuse the rows of a restore, and `--force-new-cluster` removes all other members.
@@ -23,13 +24,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_state::State;
-use tenure_state::command::{HISTORY_FORMAT, LEASES_FORMAT};
+use tenure_state::command::{HISTORY_FORMAT, LEASES_FORMAT, TIMELINE_FORMAT};
 use tenure_state::ids::{MemberId, Nanos};
 
 /// The format of members that announce none.
 pub const OLDEST: u32 = 1;
 /// The format of this version.
-pub const NEWEST: u32 = HISTORY_FORMAT;
+pub const NEWEST: u32 = TIMELINE_FORMAT;
 
 /// For this long after its start, a member does not refuse a write because another member has not connected yet. The write waits.
 const CONNECT_WITHIN: Nanos = Nanos::from_secs(10);

@@ -132,7 +132,12 @@ impl MergedCheckpoint {
             Change::EndedGone(number) => of_ended(self.ended.insert(RowKey::ended_place(number), None)),
             Change::Member(member) => of_member(self.members.insert(member.id, Some(member))),
             Change::MemberGone(id) => of_member(self.members.insert(id, None)),
-            Change::Auth(_) | Change::Archived(_) | Change::ArchivedGone(_) | Change::Receipt(_) => {
+            Change::Auth(_)
+            | Change::Archived(_)
+            | Change::ArchivedGone(_)
+            | Change::Event(_)
+            | Change::EventGone(_)
+            | Change::Receipt(_) => {
                 self.others.insert(RowKey::of(&change), change).as_ref().map_or(0, self::weight)
             }
         };
@@ -164,7 +169,9 @@ fn weight(change: &Change) -> u64 {
         | Change::LeaseGone(_)
         | Change::EndedGone(_)
         | Change::ArchivedGone(_)
+        | Change::EventGone(_)
         | Change::Receipt(_) => ROW_BYTES,
+        Change::Event(event) => event.bytes(),
         // Members are few and rarely change, so their exact weight does not matter.
         Change::Member(_) | Change::MemberGone(_) => ROW_BYTES,
         Change::Auth(row) => row.bytes(),

@@ -231,6 +231,7 @@ impl RowReader {
             Row::User(user) => self.loader(place)?.user(user),
             Row::Role(role) => self.loader(place)?.role(role),
             Row::Token(token) => self.loader(place)?.token(token),
+            Row::Event(event) => self.loader(place)?.event(event),
             Row::Receipt(receipt) => self.loader(place)?.receipt(receipt),
         }
         Ok(())

@@ -12,15 +12,17 @@ mod auth;
 mod key;
 mod lease;
 mod parts;
+mod timeline;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::applied::{
-    AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Receipt, Role, Token, User,
+    AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Receipt, Role, TimelineEvent, Token, User,
 };
 use tenure_state::command::{
     Alarm, BOUNDED_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT,
+    TIMELINE_FORMAT,
 };
 use tenure_state::ids::{COUNT_MAX, HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use tenure_state::jump::Jump;
@@ -32,6 +34,7 @@ use self::auth::{put_role, put_token, put_user};
 pub use self::key::{KeyBytes, RowKey};
 use self::lease::{put_cache_prefix, put_ended, put_lease};
 use self::parts::{Content, put_i64, put_text, put_u32, put_u64};
+use self::timeline::{put_event, put_timeline_head};
 use crate::checksum::crc32c;
 use crate::membership::Membership;
 use crate::wal::Origin;
@@ -50,7 +53,8 @@ use crate::wal::Origin;
 /// | 7 | new details of leases, releases, archived leases, and the prefixes of caches in the header; written since [`STRICT_FORMAT`] is in use |
 /// | 8 | receipts; written since [`RECEIPTS_FORMAT`] is in use |
 /// | 9 | the history ID in the header, and fewer ended leases if they are large; written since [`HISTORY_FORMAT`] is in use |
-pub const FORMAT: u32 = 9;
+/// | 10 | events, the timeline in the header, and more archived leases; written since [`TIMELINE_FORMAT`] is in use |
+pub const FORMAT: u32 = 10;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
@@ -60,6 +64,7 @@ const RESERVED_ROWS: u32 = 5;
 const BOUNDED_ROWS: u32 = 6;
 const STRICT_ROWS: u32 = 7;
 const RECEIPTS_ROWS: u32 = 8;
+const HISTORY_ROWS: u32 = 9;
 
 /// A decoded and checked row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +88,7 @@ pub enum Row {
     Token(Token),
     Archived(EndedLease),
     Receipt(Receipt),
+    Event(Arc<TimelineEvent>),
 }
 
 impl Row {
@@ -102,6 +108,7 @@ impl Row {
             Row::Token(token) => RowKey::Token(token.id()),
             Row::Archived(lease) => RowKey::Archived(lease.number),
             Row::Receipt(receipt) => RowKey::of_receipt(receipt),
+            Row::Event(event) => RowKey::Event(event.number),
         }
     }
 }
@@ -158,6 +165,7 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
         | Change::LeaseGone(_)
         | Change::EndedGone(_)
         | Change::ArchivedGone(_)
+        | Change::EventGone(_)
         | Change::Auth(AuthRow::UserGone(_) | AuthRow::RoleGone(_) | AuthRow::TokenGone(_)) => return None,
         Change::Record(record) => {
             out.reserve_exact(32 + record.key.len() + record.value.len() + 4);
@@ -170,6 +178,7 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
         }
         Change::Lease(row) => put_lease(&mut out, row),
         Change::LeaseEnded(lease) | Change::Archived(lease) => put_ended(&mut out, lease),
+        Change::Event(event) => put_event(&mut out, event),
         Change::Member(member) => {
             out.push(if member.is_learner { MEMBER_LEARNS } else { MEMBER_VOTES });
             put_text(&mut out, &member.name);
@@ -193,7 +202,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
-        HISTORY_FORMAT.. => FORMAT,
+        TIMELINE_FORMAT.. => FORMAT,
+        HISTORY_FORMAT => HISTORY_ROWS,
         RECEIPTS_FORMAT => RECEIPTS_ROWS,
         STRICT_FORMAT => STRICT_ROWS,
         BOUNDED_FORMAT => BOUNDED_ROWS,
@@ -248,6 +258,9 @@ pub fn encode_head(head: &Head) -> Vec<u8> {
         out.push(HEAD_FORMAT);
         put_u64(&mut out, meta.led_since.0);
         out.push(HEAD_LED_SINCE);
+    }
+    if meta.format >= TIMELINE_FORMAT {
+        put_timeline_head(&mut out, *meta.timeline);
     }
     if let Some(id) = meta.history_id {
         put_u64(&mut out, id.0);
@@ -344,6 +357,7 @@ impl Content<'_> {
                 _ => return None,
             },
             RowKey::Archived(number) => Row::Archived(self.ended().filter(|lease| lease.number == number)?),
+            RowKey::Event(number) => Row::Event(self.event(number)?.into()),
             RowKey::User(id) => Row::User(self.user(id)?),
             RowKey::Role(id) => Row::Role(self.role(id)?),
             RowKey::Token(id) => Row::Token(self.token().filter(|token| token.id() == id)?),
@@ -370,6 +384,7 @@ impl Content<'_> {
             pending_jump: None,
             history_id: None,
             cache_prefixes: Arc::default(),
+            timeline: Box::default(),
         };
         if self.0.get(size_of::<u64>()) == Some(&HEAD_CACHES) {
             let (count, _) = (self.u64().filter(|count| *count > 0)?, self.take(1));
@@ -394,6 +409,9 @@ impl Content<'_> {
                     meta.led_since = Nanos(self.u64()?);
                     if self.take(1)? != [HEAD_LED_SINCE] {
                         return None;
+                    }
+                    if meta.format >= TIMELINE_FORMAT {
+                        *meta.timeline = self.timeline_head()?;
                     }
                     continue;
                 }

@@ -150,6 +150,12 @@ impl DivergenceCheck {
                         history.findings.push(Finding::EndedDiffer { number: lease.number });
                     }
                 }
+                Change::Event(event) => {
+                    let versions = history.timeline.entry(event.number).or_default();
+                    if !versions.contains(event) {
+                        versions.push(Arc::clone(event));
+                    }
+                }
                 Change::EndedGone(number) => history.last_dropped = history.last_dropped.max(Some(*number)),
                 Change::LeaseGone(id) => {
                     let Some((nth, _)) = side.alive.remove(id) else { continue };
@@ -174,6 +180,7 @@ impl DivergenceCheck {
                 | Change::Member(_)
                 | Change::Auth(_)
                 | Change::Receipt(_)
+                | Change::EventGone(_)
                 | Change::Archived(_)
                 | Change::ArchivedGone(_) => {}
             }

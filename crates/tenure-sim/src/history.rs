@@ -14,6 +14,7 @@ use tenure_state::command::{LeaseDetails, Op as TxnOp, Write};
 use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos};
 use tenure_state::key::KeyRange;
 use tenure_state::record::{Event, Record};
+use tenure_state::timeline::TimelineEvent;
 
 /// The lock that clients compete for, and the counter that its holder increments.
 pub const LOCK: &[u8] = b"lock";
@@ -324,6 +325,8 @@ pub struct History {
     pub ended: BTreeMap<u64, (LeaseLife, Arc<EndedLease>)>,
     /// The number of the last of them that was dropped for the limit in bytes (white box).
     pub last_dropped: Option<u64>,
+    /// The events of the timeline by their numbers, each in all versions that members have recorded.
+    pub timeline: BTreeMap<u64, Vec<Arc<TimelineEvent>>>,
     /// Since when members keep ended leases (white box).
     pub keeps_ended_since: Option<u64>,
     pub watches: Vec<Watch>,

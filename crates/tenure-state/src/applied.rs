@@ -1,5 +1,8 @@
 //! What `apply` returns: the reply, the events for watchers, and the changed rows for the checkpoint.
 
+mod timeline;
+
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -7,6 +10,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub use self::timeline::{Dropped, EventKind, TimelineEvent, TimelineHead};
 use crate::cache_prefix::{CachePrefix, PrefixSet};
 use crate::command::{Access, Alarm, LeaseTerms, PasswordHash, TokenHash};
 use crate::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
@@ -59,6 +63,9 @@ pub enum Change {
     Archived(Arc<EndedLease>),
     /// The archived lease with this number was dropped.
     ArchivedGone(u64),
+    Event(Arc<TimelineEvent>),
+    /// The event of the timeline with this number was dropped.
+    EventGone(u64),
     Member(Member),
     /// The row of a removed member stays, and says that it was removed.
     MemberGone(MemberId),
@@ -180,6 +187,7 @@ pub struct Meta {
     pub history_id: Option<HistoryId>,
     /// In ascending order.
     pub cache_prefixes: Arc<[CachePrefix]>,
+    pub timeline: Box<TimelineHead>,
 }
 
 impl Meta {
@@ -286,6 +294,8 @@ pub enum Reply {
     /// In the order of the request.
     Renewed {
         renewed: Vec<Renewed>,
+        /// The leases that have another TTL now, in ascending order. These are never renewal IDs.
+        ttl_changes: Vec<LeaseId>,
         revision: Revision,
     },
     Revoke {

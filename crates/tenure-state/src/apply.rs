@@ -15,10 +15,9 @@ use crate::applied::{Applied, Change, EndCause, Progress, Reply, StepReply};
 use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
 use crate::caches::PrefixSet;
-use crate::claim::claim_key;
 use crate::command::{
-    AuthChange, BOUNDED_FORMAT, Break, Broken, Command, Entry, HISTORY_FORMAT, LEASES_FORMAT, LeaseStep,
-    LeaseTerms, Put, RESERVED_FORMAT, Renewal, Write,
+    AuthChange, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, Put, RESERVED_FORMAT,
+    Renewal, Write,
 };
 use crate::effort::Effort;
 use crate::ending::{Due, Ending};
@@ -59,6 +58,8 @@ impl Job {
             Work::Trees(ending, _) => ending.is_removing(),
             Work::Authorize { .. }
             | Work::Renew { .. }
+            | Work::Recovered(_)
+            | Work::Late { .. }
             | Work::Format { .. }
             | Work::Salvage { .. }
             | Work::Put(_)
@@ -83,6 +84,15 @@ enum Work {
         renewal: Renewal,
         user: Option<Arc<str>>,
         at: Nanos,
+    },
+    /// Record the late leases that a renewal has recovered, and then reply.
+    Recovered(Reply),
+    /// After the renewals of a step, record the recovered leases and up to `left` late ones. Then end what is due.
+    Late {
+        left: u32,
+        limit: Option<usize>,
+        reply: StepReply,
+        clock: Nanos,
     },
     /// Fetch the values that an invalid transaction from an older version compares, and then apply or refuse it.
     Salvage {
@@ -191,6 +201,7 @@ impl State {
         };
         self.mvcc.publish(draft.revision());
         self.applied = index;
+        self.note_date(draft.unix_ms);
         while self.keep_next(&mut draft) {}
         draft.changes.extend(draft.digest.map(|digest| Change::Receipt(self.receipts.issue(digest))));
         let awaited = self.publish_prefixes(&mut draft);
@@ -228,7 +239,7 @@ impl State {
         }
         self.admit(entry)?;
         if self.format >= RESERVED_FORMAT {
-            draft.revoked_by.clone_from(&entry.user);
+            draft.user.clone_from(&entry.user);
         }
         let reply = match &entry.command {
             Command::Nothing => Reply::Nothing,
@@ -250,6 +261,10 @@ impl State {
             }
             Command::LeaseStep(step) => return self.begin_step(step, at, draft),
             Command::TakeOver { grace } => self.apply_take_over(*grace, draft),
+            Command::Leadership(report) => {
+                self.record_leadership(*report, draft);
+                Reply::Nothing
+            }
             Command::Jump { forced } => {
                 self.apply_jump(*forced, entry.unix_ms);
                 *draft = Draft::new(self.mvcc.revision(), entry.unix_ms, draft.effort);
@@ -327,7 +342,9 @@ impl State {
                 );
             }
             Write::Alarm { action, member, alarm } => {
+                let before = self.alarms_shown();
                 self.change_alarm(*action, *member, *alarm);
+                self.record_alarms(&before, draft);
                 Reply::Alarms { alarms: self.alarms_shown(), revision: self.mvcc.revision() }
             }
             Write::Member(change) => {
@@ -336,7 +353,9 @@ impl State {
                     draft.changes.push(Change::Member(member.clone()));
                 } else {
                     draft.changes.push(Change::MemberGone(id));
+                    let before = self.alarms_shown();
                     self.forget_alarms(id);
+                    self.record_alarms(&before, draft);
                 }
                 Reply::Members { members: self.members().cloned().collect(), revision: self.mvcc.revision() }
             }
@@ -354,9 +373,22 @@ impl State {
                 }
                 None
             }
-            Work::Renew { checks, protected, renewal, user, at } => self
-                .find_protected(user.as_deref(), checks, protected, &mut draft.effort)
-                .then(|| self.apply_renewal(renewal, protected, *at, draft)),
+            Work::Renew { checks, protected, renewal, user, at } => {
+                if self.find_protected(user.as_deref(), checks, protected, &mut draft.effort) {
+                    let reply = self.apply_renewal(renewal, protected, *at, draft);
+                    return self.work_on(Work::Recovered(reply), draft);
+                }
+                None
+            }
+            Work::Recovered(reply) => {
+                self.record_lateness(&mut 0, draft).then(|| core::mem::replace(reply, Reply::Nothing))
+            }
+            Work::Late { left, limit, reply, clock } => {
+                if self.record_lateness(left, draft) {
+                    return self.end_due(*limit, core::mem::take(reply), *clock, draft);
+                }
+                None
+            }
             Work::Format { format, history_id, at } => self.use_format(*format, *history_id, *at, draft),
             Work::Salvage { entry, at } => return self.begin_command(entry, *at, draft),
             Work::Put(put) => self.try_put(put, draft)?.map(Reply::Put),
@@ -399,33 +431,11 @@ impl State {
         draft: &mut Draft,
     ) -> Reply {
         let mut rows = Vec::new();
+        let differing = self.leases.with_other_ttl(renewal);
         let renewed = self.leases.renew_protecting(renewal, protected, at, &mut rows);
         draft.changes.extend(rows.into_iter().map(Change::Lease));
-        Reply::Renewed { renewed, revision: draft.revision() }
-    }
-
-    fn use_format(
-        &mut self,
-        format: u32,
-        history_id: Option<HistoryId>,
-        at: Nanos,
-        draft: &mut Draft,
-    ) -> Option<Reply> {
-        if format >= HISTORY_FORMAT {
-            while self.ended.shrink(&mut draft.changes) {
-                draft.effort.spend(1);
-                if draft.effort.is_spent() {
-                    return None;
-                }
-            }
-            self.history_id = self.history_id.or(history_id);
-        }
-        if self.format < LEASES_FORMAT {
-            // Earlier take-overs were not recorded. There was probably one, because members restart for an upgrade.
-            self.led_since = at;
-        }
-        self.format = self.format.max(format);
-        Some(Reply::Nothing)
+        let ttl_changes = differing.difference(&self.leases.with_other_ttl(renewal)).copied().collect();
+        Reply::Renewed { renewed, ttl_changes, revision: draft.revision() }
     }
 
     fn apply_take_over(&mut self, grace: Nanos, draft: &mut Draft) -> Reply {
@@ -464,30 +474,6 @@ impl State {
         if is_holder { EndCause::Released { reason } } else { EndCause::Revoked { reason } }
     }
 
-    fn apply_break(
-        &mut self,
-        claim: &Break,
-        user: Option<&str>,
-        draft: &mut Draft,
-    ) -> Result<Reply, Refusal> {
-        let Break { resource, lease, token, reason, reason_lease } = claim;
-        let record = self.key(&claim_key(resource, *lease)).filter(|record| record.create == *token).cloned();
-        if let Some(record) = &record {
-            // A refusal must come before the first change.
-            self.leases.check_attach(*reason_lease)?;
-            self.delete(record, draft);
-            if let Some(notice) = claim.notice() {
-                self.try_put(&notice, draft)?.expect("a notice has a value");
-            }
-            // A copy, because the resource would keep the whole entry in memory.
-            let resource = Bytes::copy_from_slice(resource);
-            let by = user.unwrap_or_default().into();
-            let broken = Broken { resource, token: *token, reason: reason.clone(), by, at: self.clock() };
-            draft.changes.extend(self.leases.note_broken(record.lease, broken).map(Change::Lease));
-        }
-        Ok(Reply::Break { is_broken: record.is_some(), revision: draft.revision() })
-    }
-
     /// Ends leases with their descendants in one revision.
     fn begin_end(
         &mut self,
@@ -519,10 +505,23 @@ impl State {
             self.end_trees(&[root], &EndCause::NotRenewed, draft);
         }
         draft.changes.extend(self.auth.expire_tokens(clock).into_iter().map(Change::Auth));
-        let mut reply = StepReply { renewed, ended: Vec::new(), more: false };
-        let limit = step.limit as usize;
-        let mut left = limit;
-        while step.may_expire
+        let reply = StepReply { renewed, ended: Vec::new(), more: false };
+        let left = if step.may_expire { step.limit } else { 0 };
+        let limit = step.may_expire.then_some(step.limit as usize);
+        self.work_on(Work::Late { left, limit, reply, clock }, draft)
+    }
+
+    /// `limit` is `None` if the step may not expire leases.
+    fn end_due(
+        &mut self,
+        limit: Option<usize>,
+        mut reply: StepReply,
+        clock: Nanos,
+        draft: &mut Draft,
+    ) -> Result<WorkResult, Refusal> {
+        draft.is_expiry = true;
+        let mut left = limit.unwrap_or(0);
+        while let Some(limit) = limit
             && let Some((root, _)) = self.leases.next_due(clock)
         {
             let weight = self.leases.weight(root, limit.max(self.slice_max));
@@ -530,7 +529,8 @@ impl State {
                 break;
             }
             // Only the first tree can exceed the limit. Then no other tree ends in this entry.
-            if weight > limit && weight > self.slice_max {
+            // The two ways to end a tree record different events, so with a timeline, the size of a slice must not choose between them.
+            if weight > limit && (weight > self.slice_max || self.has_timeline()) {
                 let then = AfterTrees::Step { reply, clock };
                 return self.begin_end(Vec::from([root]), EndCause::NotRenewed, then, draft);
             }

@@ -28,7 +28,7 @@ pub struct Entry {
     /// When the entry happens. `None`: at the current lease clock. Entries that depend on the time have a stamp.
     pub stamp: Option<Stamp>,
     /// When the leader proposed it, by the clock of its machine, in Unix time. 0 if it is unknown. Only [`Command::Jump`]
-    /// depends on it.
+    /// and the timeline depend on it.
     pub unix_ms: u64,
     /// The user who asked for it. `None`: a member itself did, or users did not have to log in when it was proposed. What such entries may
     /// do once users must log in is in `permission.rs`.
@@ -86,6 +86,19 @@ pub enum Command {
         /// leaders may propose it.
         forced: bool,
     },
+    Leadership(Leadership),
+}
+
+/// A leader reports that it has a quorum: at the start of its term, and after it had lost contact. It affects only the timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leadership {
+    pub leader: MemberId,
+    /// For how long neither it nor its voters had seen a leader with a quorum. `None` if none of them has since its start.
+    pub silence: Option<Nanos>,
+    /// A longer time counts as a lost quorum. It follows from the leader's election timeout.
+    pub silence_max: Nanos,
+    /// The leader itself has seen no quorum since its start.
+    pub has_restarted: bool,
 }
 
 /// The format of entries since which members keep ended leases, and know the commands of `tenure.v1`.
@@ -105,6 +118,8 @@ pub const STRICT_FORMAT: u32 = 8;
 pub const RECEIPTS_FORMAT: u32 = 9;
 /// The format of entries since which a cluster has a [`HistoryId`], and ended leases have a limit in bytes.
 pub const HISTORY_FORMAT: u32 = 10;
+/// The format of entries since which members record the [timeline](crate::timeline), and archive all expired leases.
+pub const TIMELINE_FORMAT: u32 = 11;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {

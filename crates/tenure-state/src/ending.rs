@@ -120,6 +120,7 @@ impl State {
             for Ended { row, due, keys: its_keys } in self.leases.end(*root) {
                 leases.push((row.terms.id, due));
                 self.describe(row, *root, why, its_keys.len(), its_keys.iter(), draft);
+                its_keys.iter().for_each(|key| self.record_override_end(key, "expired", draft));
                 keys.extend(its_keys);
             }
         }
@@ -147,10 +148,22 @@ impl State {
     ) {
         let cause = if row.terms.id == root { why.clone() } else { why.below() };
         self.note_ended_cache(&row, &cause, draft);
+        let lease = self.description(row, cause, key_count, keys, draft);
+        draft.described.push_back(EndedLease { revoked_by: draft.user.clone(), ..lease });
+        draft.effort.spend(1);
+    }
+
+    pub(crate) fn description<'a>(
+        &self,
+        row: LeaseRow,
+        cause: EndCause,
+        key_count: usize,
+        keys: impl Iterator<Item = &'a Bytes>,
+        draft: &Draft,
+    ) -> EndedLease {
         let mut lease = EndedLease::describe(row, cause);
         lease.ended_at = self.leases.clock();
         lease.unix_ms = draft.unix_ms;
-        lease.revoked_by.clone_from(&draft.revoked_by);
         lease.led_since = self.led_since;
         lease.revision = if key_count > 0 { draft.upcoming() } else { draft.revision() };
         lease.key_count = key_count as u64;
@@ -161,8 +174,7 @@ impl State {
         lease.note_keys(keys, names_bytes_max, |claim| {
             self.mvcc.latest(claim).expect("a key on a lease lives").create
         });
-        draft.described.push_back(lease);
-        draft.effort.spend(1);
+        lease
     }
 
     /// Keeps the next lease that was described, unless a member may be too old for that, or the lease is to be forgotten. Returns whether
@@ -173,13 +185,16 @@ impl State {
         if self.format < LEASES_FORMAT || lease.terms.details().forget || is_lost {
             draft.ended.push(Arc::new(lease));
         } else {
+            let mut dropped = self.has_timeline().then_some(&mut self.timeline.head.dropped_expired);
             if self.format >= STRICT_FORMAT && self.ended.is_full() {
-                self.ended.archive_oldest(&mut draft.changes);
+                self.ended.archive_oldest(dropped.as_deref_mut(), &mut draft.changes);
             }
             let lease = self.ended.keep(lease);
             draft.changes.push(Change::LeaseEnded(Arc::clone(&lease)));
             draft.ended.push(lease);
-            while self.format >= HISTORY_FORMAT && self.ended.shrink(&mut draft.changes) {
+            while self.format >= HISTORY_FORMAT
+                && self.ended.shrink(dropped.as_deref_mut(), &mut draft.changes)
+            {
                 draft.effort.spend(1);
             }
         }

@@ -158,7 +158,7 @@ fn feed_details(details: &LeaseDetails, feed: &mut dyn FnMut(&[u8])) {
     }
 }
 
-fn feed_texts<'a>(texts: impl IntoIterator<Item = &'a [u8]>, feed: &mut dyn FnMut(&[u8])) {
+pub(crate) fn feed_texts<'a>(texts: impl IntoIterator<Item = &'a [u8]>, feed: &mut dyn FnMut(&[u8])) {
     for text in texts {
         feed(&(text.len() as u64).to_le_bytes());
         feed(text);
@@ -219,6 +219,9 @@ impl State {
             }
         }
         self.receipts.feed(feed);
+        if self.has_timeline() {
+            self.timeline.feed(feed);
+        }
         if let Some(id) = meta.history_id {
             feed(&id.0.to_le_bytes());
         }

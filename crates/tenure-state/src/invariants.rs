@@ -98,6 +98,8 @@ impl State {
         self.members.check().expect("members never contradict each other");
         self.auth.check().expect("users and roles never contradict each other");
         self.ended.assert_invariants();
+        self.timeline.assert_invariants();
+        assert!(self.has_timeline() || self.timeline == Default::default(), "the timeline begins too early");
         assert!(
             self.format >= LEASES_FORMAT || self.ended.iter().next().is_none(),
             "an ended lease is kept too early"

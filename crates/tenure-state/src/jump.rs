@@ -41,6 +41,7 @@ impl State {
         let pending = self.pending_jump.take();
         let jump = if forced { Some(Jump { compact: true }) } else { pending };
         let Some(Jump { compact }) = jump else { return };
+        self.note_forced_recovery();
         self.history_id = None;
         let from = self.mvcc.revision();
         let to = by_clock(from, unix_ms).unwrap_or(Revision(from.0 + WITHOUT_CLOCK));

@@ -12,6 +12,7 @@ mod check;
 mod copy;
 mod descent;
 mod extend;
+mod graced;
 mod groups;
 mod guards;
 mod index;
@@ -26,6 +27,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 pub(crate) use self::descent::Descent;
+use self::graced::Graced;
 pub use self::groups::Group;
 use self::groups::Groups;
 use self::guards::Guards;
@@ -69,6 +71,7 @@ pub struct LeaseTable {
     children: BTreeMap<LeaseId, BTreeSet<LeaseId>>,
     groups: Groups,
     guards: Guards,
+    graced: Graced,
     wheel: Wheel,
     /// The slots of all leases whose deadline the wheel has reached, and of some that are due soon, always with their exact deadlines.
     ready: BTreeMap<Due, u32>,
@@ -119,6 +122,7 @@ impl LeaseTable {
             children: BTreeMap::new(),
             groups: Groups::default(),
             guards: Guards::default(),
+            graced: Graced::default(),
             wheel: Wheel::new(tick(clock)),
             ready: BTreeMap::new(),
             fingerprint: Sum::default(),
@@ -328,6 +332,7 @@ impl LeaseTable {
         self.groups.remove(&lease.terms);
         self.guards.remove(&lease.terms);
         let row = lease.row();
+        self.graced.remove(&row);
         self.fingerprint.remove(fingerprint::of_lease(&row));
         self.bytes -= lease_bytes(&lease.terms);
         if lease.has_children {
@@ -496,6 +501,7 @@ impl LeaseTable {
     fn insert(&mut self, row: LeaseRow) {
         self.fingerprint.add(fingerprint::of_lease(&row));
         self.bytes += lease_bytes(&row.terms);
+        self.graced.insert(&row);
         let LeaseRow { terms, deadline, base, granted_at, depth } = row;
         let id = terms.id;
         self.groups.insert(&terms);

@@ -29,10 +29,12 @@
 extern crate alloc;
 
 mod apply;
+mod breaking;
 mod ended;
 mod ending;
 mod fingerprint;
 mod forecast;
+mod format;
 mod grant;
 mod invariants;
 mod loader;
@@ -62,6 +64,7 @@ pub mod receipts;
 pub mod record;
 pub mod record_check;
 pub mod refusal;
+pub mod timeline;
 pub mod txn;
 pub mod value;
 
@@ -101,6 +104,7 @@ use crate::mvcc::Mvcc;
 use crate::receipts::Receipts;
 use crate::record::{Event, Record};
 use crate::refusal::Refusal;
+use crate::timeline::Timeline;
 
 /// The replicated state of one member.
 pub struct State {
@@ -109,6 +113,7 @@ pub struct State {
     mvcc: Mvcc,
     leases: LeaseTable,
     ended: EndedLeases,
+    timeline: Timeline,
     alarms: BTreeSet<(MemberId, Alarm)>,
     members: Members,
     auth: Auth,
@@ -136,6 +141,7 @@ impl State {
             mvcc: Mvcc::new(Revision::FRESH, Revision::NEVER_COMPACTED, RevisionAt::default()),
             leases: LeaseTable::new(Nanos::ZERO),
             ended: EndedLeases::default(),
+            timeline: Timeline::default(),
             alarms: BTreeSet::new(),
             members: Members::default(),
             auth: Auth::default(),
@@ -385,6 +391,11 @@ impl State {
         self.ended.after(number)
     }
 
+    /// The same with the archive.
+    pub fn kept_after(&self, number: u64) -> impl Iterator<Item = &Kept> {
+        self.ended.kept_after(number)
+    }
+
     /// Whether all leases that ended after the one with this number are still there.
     pub fn reaches_ended(&self, number: u64) -> bool {
         self.ended.reaches(number)
@@ -497,6 +508,7 @@ impl State {
             pending_jump: self.pending_jump,
             history_id: self.history_id,
             cache_prefixes: Arc::clone(&self.cache_prefixes),
+            timeline: self.timeline.head.into(),
         }
     }
 }

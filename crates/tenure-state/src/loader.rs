@@ -5,6 +5,7 @@
 
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::applied::{EndedLease, LeaseRow, Meta, Receipt, Role, Token, User};
@@ -20,6 +21,7 @@ use crate::members::{Member, Members};
 use crate::mvcc::Mvcc;
 use crate::receipts::Receipts;
 use crate::record::Record;
+use crate::timeline::{Timeline, TimelineEvent};
 use crate::{LoadError, State};
 
 /// The approximate memory of a lease.
@@ -34,6 +36,7 @@ pub struct Loader {
     lease_count: u64,
     ended: Vec<EndedLease>,
     archived: Vec<EndedLease>,
+    events: Vec<Arc<TimelineEvent>>,
     members: Members,
     auth: Auth,
     receipts: Vec<Receipt>,
@@ -53,6 +56,7 @@ impl Loader {
             lease_count: 0,
             ended: Vec::new(),
             archived: Vec::new(),
+            events: Vec::new(),
             members: Members::default(),
             auth,
             receipts: Vec::new(),
@@ -101,6 +105,10 @@ impl Loader {
         self.archived.push(lease);
     }
 
+    pub fn event(&mut self, event: Arc<TimelineEvent>) {
+        self.events.push(event);
+    }
+
     pub fn member(&mut self, member: Member) {
         let loaded = self.members.load(member);
         self.note(loaded);
@@ -145,6 +153,7 @@ impl Loader {
             lease_count: _,
             ended,
             archived,
+            events,
             members,
             auth,
             receipts,
@@ -177,6 +186,7 @@ impl Loader {
             mvcc,
             leases,
             ended,
+            timeline: Timeline::load(*meta.timeline, events).map_err(|what| LoadError(what.to_string()))?,
             alarms,
             members,
             auth,

@@ -36,7 +36,7 @@ impl State {
 
     /// The approximate memory that the state needs now.
     pub fn memory_bytes(&self) -> u64 {
-        self.stats().fixed_memory_bytes() + self.ended_bytes() + self.resident_bytes()
+        self.stats().fixed_memory_bytes() + self.ended_bytes() + self.timeline.bytes() + self.resident_bytes()
     }
 
     /// Evicts as many values as one turn may, but none after the revision `durable`, because the checkpoint lacks those. Returns whether

@@ -81,6 +81,7 @@ impl State {
             | Command::LeaseStep(_)
             | Command::TakeOver { .. }
             | Command::UseFormat { .. }
+            | Command::Leadership(_)
             | Command::Jump { .. } => return Ok(()),
         };
         if self.is_corrupt() && changes_data(write) {

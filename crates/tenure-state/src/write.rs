@@ -35,8 +35,10 @@ pub(crate) struct Draft {
     pub put_bytes: u64,
     /// The date of the entry.
     pub unix_ms: u64,
-    /// The user to name in the leases that the entry ends.
-    pub revoked_by: Option<Arc<str>>,
+    /// The user to name in the leases that the entry ends, and in the timeline.
+    pub user: Option<Arc<str>>,
+    /// Whether the entry deletes keys because their leases expire.
+    pub is_expiry: bool,
     pub prefixes: PrefixChanges,
     /// Set if the entry gets a receipt.
     pub digest: Option<WriteDigest>,
@@ -58,7 +60,8 @@ impl Draft {
             ended,
             put_bytes: 0,
             unix_ms,
-            revoked_by: None,
+            user: None,
+            is_expiry: false,
             prefixes: PrefixChanges::default(),
             digest: None,
         }
@@ -149,6 +152,7 @@ impl State {
             };
             kept.value.inline().clone()
         };
+        self.record_override_end(&put.key, "replaced", draft);
         let (record, before) = self.record(&put.key, draft, |last, at| {
             let before = last.filter(|last| !last.is_tombstone());
             let kept = || before.expect("the key was just found");
@@ -163,11 +167,13 @@ impl State {
         });
         let lease_before = before.as_ref().map_or(LeaseId::NONE, |before| before.lease);
         self.move_key(&record.key, lease_before, record.lease);
+        self.record_put(&record, before.as_deref(), draft);
         Ok(Some(PutReply { revision: draft.revision(), prev: before.filter(|_| put.prev) }))
     }
 
     /// Deletes a key. `record` is its current version.
     pub(crate) fn delete(&mut self, record: &Record, draft: &mut Draft) {
+        self.record_override_end(&record.key, if draft.is_expiry { "expired" } else { "ended_early" }, draft);
         self.move_key(&record.key, record.lease, LeaseId::NONE);
         self.add_tombstone(&record.key, draft);
     }

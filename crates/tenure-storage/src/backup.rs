@@ -25,9 +25,9 @@ use tenure_replica::membership::Membership;
 use tenure_replica::row::{self, Head, RowKey};
 use tenure_replica::wal::Origin;
 use tenure_state::State;
-use tenure_state::applied::{AuthRow, Change};
+use tenure_state::applied::{AuthRow, Change, TimelineHead};
 use tenure_state::claim::resource_of;
-use tenure_state::command::HISTORY_FORMAT;
+use tenure_state::command::{HISTORY_FORMAT, TIMELINE_FORMAT};
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::jump::{Jump, REVISION_LIMIT, WITHOUT_CLOCK};
 use tenure_state::record_check::Tally;
@@ -317,6 +317,10 @@ pub(crate) fn create(
     meta.history_id = None;
     if kind.label().history_id.is_some() {
         meta.format = meta.format.max(HISTORY_FORMAT);
+    }
+    *meta.timeline = TimelineHead::default();
+    if kind.label().had_timeline {
+        meta.format = meta.format.max(TIMELINE_FORMAT);
     }
     // Rows are written in the order of their keys, and users, roles and receipts come after the members.
     let auth = state.auth();

@@ -8,6 +8,7 @@ use tenure_replica::membership::Membership;
 use tenure_state::ids::HistoryId;
 
 const HISTORY_ID: u64 = u64::from_le_bytes(*b"history:");
+const TIMELINE: u64 = u64::from_le_bytes(*b"timeline");
 const POSSIBLY_STALE: u64 = u64::from_le_bytes(*b"isstale:");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub struct Label {
     pub history_id: Option<HistoryId>,
     /// The member had no quorum, so it may have lacked acknowledged writes.
     pub is_possibly_stale: bool,
+    /// The cluster recorded a timeline, so a restored one does too, even if it holds the formats.
+    pub had_timeline: bool,
 }
 
 impl Label {
@@ -25,6 +28,7 @@ impl Label {
         Label {
             history_id: value(HISTORY_ID).map(HistoryId),
             is_possibly_stale: value(POSSIBLY_STALE).is_some(),
+            had_timeline: value(TIMELINE).is_some(),
         }
     }
 
@@ -32,6 +36,7 @@ impl Label {
         let pairs = [
             self.history_id.map(|id| [HISTORY_ID, id.0]),
             self.is_possibly_stale.then_some([POSSIBLY_STALE, 1]),
+            self.had_timeline.then_some([TIMELINE, 1]),
         ];
         Membership { learners_next: pairs.into_iter().flatten().flatten().collect(), ..membership }
     }

@@ -4,8 +4,8 @@ use bytes::{Buf, Bytes};
 use tenure_proto::log;
 use tenure_state::command::{
     Access, Alarm, AlarmAction, AuthChange, Break, Command, Compare, CompareResult, CompareTarget,
-    DeleteRange, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put, PutLease, Range,
-    Renewal, Sort, SortOrder, SortTarget, Stamp, TokenHash, Txn, Valid, Write,
+    DeleteRange, Leadership, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put,
+    PutLease, Range, Renewal, Sort, SortOrder, SortTarget, Stamp, TokenHash, Txn, Valid, Write,
 };
 use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision};
 use tenure_state::key::KeyRange;
@@ -543,4 +543,24 @@ pub(super) fn format_to_log(format: u32, history_id: Option<HistoryId>) -> log::
 
 pub(super) fn format_from_log(logged: log::UseFormat) -> Command {
     Command::UseFormat { format: logged.format, history_id: logged.history_id.map(HistoryId) }
+}
+
+pub(super) fn leadership_to_log(report: Leadership) -> log::Leadership {
+    let Leadership { leader, silence, silence_max, has_restarted } = report;
+    log::Leadership {
+        leader: leader.0,
+        silence: silence.map(|silence| silence.0),
+        silence_max: silence_max.0,
+        has_restarted,
+    }
+}
+
+pub(super) fn leadership_from_log(logged: log::Leadership) -> Command {
+    let log::Leadership { leader, silence, silence_max, has_restarted } = logged;
+    Command::Leadership(Leadership {
+        leader: MemberId(leader),
+        silence: silence.map(Nanos),
+        silence_max: Nanos(silence_max),
+        has_restarted,
+    })
 }

@@ -258,8 +258,11 @@ fn command() -> impl Strategy<Value = Command> {
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
-        1 => (0..=HISTORY_FORMAT, any::<Option<u64>>())
+        1 => (0..=TIMELINE_FORMAT, any::<Option<u64>>())
             .prop_map(|(format, id)| Command::UseFormat { format, history_id: id.map(HistoryId) }),
+        1 => any::<(u64, Option<u64>, u64, bool)>().prop_map(|(leader, silence, silence_max, has_restarted)| {
+            convert::leadership_from_log(log::Leadership { leader, silence, silence_max, has_restarted })
+        }),
         1 => any::<bool>().prop_map(|forced| Command::Jump { forced }),
     ]
 }
@@ -267,7 +270,8 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: HISTORY_FORMAT.., .. } => HISTORY_FORMAT,
+        Command::UseFormat { format: TIMELINE_FORMAT.., .. } | Command::Leadership(_) => TIMELINE_FORMAT,
+        Command::UseFormat { format: HISTORY_FORMAT, .. } => HISTORY_FORMAT,
         Command::UseFormat { format: RECEIPTS_FORMAT, .. } => RECEIPTS_FORMAT,
         Command::UseFormat { format: STRICT_FORMAT, .. } => STRICT_FORMAT,
         Command::UseFormat { format: BOUNDED_FORMAT, .. } => BOUNDED_FORMAT,
@@ -317,18 +321,17 @@ proptest! {
             _ => None,
         };
         let batches = if matches!(command, Command::LeaseStep(_)) { batches } else { Vec::new() };
-        let ends_leases = matches!(
-            command,
-            Command::Write(Write::Revoke { .. } | Write::Release { .. } | Write::AllowCaches { .. }) | Command::LeaseStep(_)
-        );
-        let jumps = matches!(command, Command::Jump { .. });
-        let grants = matches!(command, Command::Write(Write::GrantAll(_)));
-        let is_dated = ends_leases || jumps || grants || matches!(command, Command::UseFormat { .. }) || matches!(format_of_command(&command, None), LEASES_FORMAT | RESERVED_FORMAT);
+        let is_dated = match &command {
+            Command::Write(write) => !matches!(write, Write::Compact { .. } | Write::Grant(_) | Write::Auth(_)),
+            Command::Nothing | Command::Invalid(_) | Command::Scrub { .. } | Command::TakeOver { .. } => false,
+            _ => true,
+        };
         let unix_ms = if is_dated { unix_ms } else { 0 };
         let format = if write_id.is_some() { RECEIPTS_FORMAT } else { format_of_command(&command, user.as_ref()) };
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, command, batches };
         let data = proposal.encode();
         let version = match format {
+            TIMELINE_FORMAT => TIMELINE,
             HISTORY_FORMAT => HISTORY,
             RECEIPTS_FORMAT => IDENTIFIED,
             STRICT_FORMAT => STRICT,
@@ -403,8 +406,8 @@ fn a_comparison_of_a_lease_in_an_entry_of_an_older_version_has_no_stamp() {
 #[test]
 fn an_entry_of_a_newer_format_is_refused_by_name() {
     let mut data = Proposal::new(Command::Nothing).encode().to_vec();
-    data[0] = 9;
-    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(9)));
+    data[0] = 10;
+    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(10)));
 }
 
 /// Older versions would fail to apply them. They can forward them, so a leader must not take them either.

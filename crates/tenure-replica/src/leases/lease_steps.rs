@@ -212,7 +212,8 @@ impl LeaseSteps {
         let stamp_every = if alone { STAMP_EVERY_ALONE } else { STAMP_EVERY };
         let renews = renewals.propose_at().is_some_and(|at| at <= now);
         let stamp_due = state.needs_clock() && self.stamped + stamp_every <= now;
-        if self.waits_for_hold || !(due || renews || stamp_due) {
+        let is_late = may_expire && state.has_unrecorded_late(stamp.clock);
+        if self.waits_for_hold || !(due || is_late || renews || stamp_due) {
             return Vec::new();
         }
         let mut chunks = renewals.take();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tenure_state::applied::{AuthSettings, Change, Meta, Progress};
 use tenure_state::command::{
     Command, Entry, HISTORY_FORMAT, LEASES_FORMAT, LeaseDetails, LeaseStep, LeaseTerms, NewLease,
-    STRICT_FORMAT, Stamp,
+    STRICT_FORMAT, Stamp, TIMELINE_FORMAT,
 };
 use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::members::Member;
@@ -38,6 +38,7 @@ fn rows() -> Stored {
         auth: AuthSettings::default(),
         pending_jump: None,
         history_id: None,
+        timeline: Default::default(),
         cache_prefixes: [].into(),
     };
     let membership = Membership { voters: vec![2], ..Membership::default() };
@@ -238,6 +239,29 @@ fn only_newer_overrides_push_expired_overrides_out_of_the_history() {
     assert_eq!(store.items_before(numbers_end), [long]);
     assert_eq!(store.items_before(u64::MAX).len(), ARCHIVED_MAX);
     assert_eq!(store.state.ended_before(u64::MAX).count(), KEPT_MAX + ARCHIVED_MAX);
+}
+
+#[test]
+fn only_newer_expiries_push_expired_leases_out_and_the_timeline_survives_a_restart() {
+    let mut store = Checkpointed::new();
+    store.apply(Command::UseFormat { format: TIMELINE_FORMAT, history_id: None });
+    store.expire([vec!["/config-overrides/app/item".to_owned()]]);
+    store.expire(vec![Vec::new(); ARCHIVED_MAX + 1]);
+    let ids: Vec<_> = (1..=KEPT_MAX as i64).map(LeaseId).collect();
+    store.apply(Write::grant_all(
+        ids.iter().map(|id| NewLease::new(LeaseTerms::new(*id, Nanos(1)))).collect(),
+    ));
+    store.apply(Write::RevokeAll { ids, reason: String::new() });
+    store.expire([Vec::new()]);
+    store.reload();
+    let state = &store.state;
+    state.assert_invariants();
+    let expired = state.kept_after(0).filter(|kept| !kept.lease.cause.is_revoke());
+    let numbers: Vec<_> = expired.map(|kept| kept.lease.number).collect();
+    assert_eq!((numbers.len(), &numbers[..2]), (1 + ARCHIVED_MAX, &[2, 5][..]));
+    let gaps: Vec<_> = state.timeline_gaps().iter().map(|gap| (gap.kinds[0], gap.last_ended)).collect();
+    assert_eq!(gaps, [("expired", 4), ("revoked", ARCHIVED_MAX as u64 + 4)]);
+    assert_eq!(state.events_after(0).count(), 2);
 }
 
 #[test]

@@ -27,6 +27,8 @@ pub enum RowKey {
     Archived(u64),
     /// The slot of a receipt. The slots form a ring, so a later receipt overwrites it.
     Receipt(u64),
+    /// With the number of the event in the timeline.
+    Event(u64),
 }
 
 /// For reports of damage.
@@ -46,6 +48,7 @@ impl fmt::Display for RowKey {
             RowKey::Token(_) => f.write_str("a token"),
             RowKey::Archived(number) => write!(f, "archived lease {number}"),
             RowKey::Receipt(place) => write!(f, "receipt {place}"),
+            RowKey::Event(number) => write!(f, "event {number}"),
         }
     }
 }
@@ -78,6 +81,7 @@ const KIND_ROLE: u8 = 9;
 const KIND_TOKEN: u8 = 10;
 const KIND_ARCHIVED: u8 = 11;
 const KIND_RECEIPT: u8 = 12;
+const KIND_EVENT: u8 = 13;
 
 impl RowKey {
     pub(crate) fn of_ended(lease: &EndedLease) -> RowKey {
@@ -116,6 +120,8 @@ impl RowKey {
             Change::Archived(lease) => RowKey::Archived(lease.number),
             Change::ArchivedGone(number) => RowKey::Archived(*number),
             Change::Receipt(receipt) => RowKey::of_receipt(receipt),
+            Change::Event(event) => RowKey::Event(event.number),
+            Change::EventGone(number) => RowKey::Event(*number),
         }
     }
 
@@ -163,6 +169,10 @@ impl RowKey {
                 put(&[KIND_RECEIPT]);
                 put(&place.to_be_bytes());
             }
+            RowKey::Event(number) => {
+                put(&[KIND_EVENT]);
+                put(&number.to_be_bytes());
+            }
             RowKey::Archived(number) => {
                 put(&[KIND_ARCHIVED]);
                 put(&number.to_be_bytes());
@@ -190,6 +200,7 @@ impl RowKey {
             (KIND_TOKEN, 8) => RowKey::Token(number()),
             (KIND_ARCHIVED, 8) => RowKey::Archived(number()),
             (KIND_RECEIPT, 8) => RowKey::Receipt(number()),
+            (KIND_EVENT, 8) => RowKey::Event(number()),
             (KIND_LEASE_ENDED, 4) => {
                 RowKey::LeaseEnded(u32::from_be_bytes(rest.try_into().expect("four bytes were matched")))
             }

@@ -11,6 +11,7 @@ use tenure_state::caches::CachePrefix;
 use tenure_state::command::{AUTH_FORMAT, Access, Broken, LeaseDetails, LeaseTerms, PasswordHash, TokenHash};
 use tenure_state::ids::Nanos;
 use tenure_state::key::KeyRange;
+use tenure_state::timeline::TimelineHead;
 
 use super::*;
 
@@ -106,7 +107,7 @@ prop_compose! {
     fn head()(
         numbers: [u64; 2], counts in prop::array::uniform2(0..=COUNT_MAX),
         revision in count(), compacted in count(), scrubbed in at(),
-        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..=HISTORY_FORMAT,
+        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..=TIMELINE_FORMAT,
         enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
         cache_prefixes in prop::collection::vec(cache_prefix(), 0..3),
     ) -> Head {
@@ -125,6 +126,7 @@ prop_compose! {
             auth: AuthSettings { enabled, revision: auth_revision },
             pending_jump: compact.map(|compact| Jump { compact }),
             history_id: (format >= HISTORY_FORMAT).then_some(HistoryId(row_count)),
+            timeline: timeline_head(format).into(),
             cache_prefixes: cache_prefixes.into(),
         };
         Head { meta, term, row_count }
@@ -230,6 +232,7 @@ fn key() -> impl Strategy<Value = RowKey> {
         any::<u64>().prop_map(RowKey::Role),
         any::<u64>().prop_map(RowKey::Archived),
         any::<u64>().prop_map(RowKey::Receipt),
+        any::<u64>().prop_map(RowKey::Event),
     ]
 }
 
@@ -306,6 +309,7 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!(format_of(&Meta { format: BOUNDED_FORMAT, ..meta.clone() }), 6);
     assert_eq!(format_of(&Meta { format: STRICT_FORMAT, ..meta.clone() }), 7);
     assert_eq!(format_of(&Meta { format: RECEIPTS_FORMAT, ..meta.clone() }), 8);
+    assert_eq!(format_of(&Meta { format: TIMELINE_FORMAT, ..meta.clone() }), 10);
     assert_eq!(format_of(&Meta { format: HISTORY_FORMAT, ..meta }), 9);
 }
 
@@ -393,6 +397,7 @@ fn numbers_that_no_log_gets_to_are_refused() {
             auth: AuthSettings::default(),
             pending_jump: None,
             history_id: None,
+            timeline: Default::default(),
             cache_prefixes: [].into(),
         };
         decode(&RowKey::Head.encode(), &encode_head(&Head { meta, term, row_count: u64::MAX }))
@@ -403,4 +408,14 @@ fn numbers_that_no_log_gets_to_are_refused() {
         assert_eq!(head(1, over, 1), Err(RowError::Content));
     }
     assert_eq!(head(1, 1, COUNT_MAX + 1), Err(RowError::Content));
+}
+
+/// All its numbers differ.
+fn timeline_head(format: u32) -> TimelineHead {
+    let mut head = TimelineHead::default();
+    let mut numbers = 1..;
+    if format >= TIMELINE_FORMAT {
+        head.visit(|number| *number = numbers.next().unwrap());
+    }
+    head
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tenure_state::bugs::Bug;
-use tenure_state::command::{Command, LEASES_FORMAT, Stamp};
+use tenure_state::command::{Command, LEASES_FORMAT, Stamp, TIMELINE_FORMAT};
 use tenure_state::ids::{MemberId, Nanos};
 
 use crate::effect::Failure;
@@ -23,31 +23,46 @@ impl Replica {
         if self.consensus.transferring().is_some() || self.stalls.is_draining() {
             return self.lease_steps.hold();
         }
+        self.report_leadership(now);
         self.propose_lease_entries(now);
         let Some(clock) = self.lease_steps.clock().filter(|_| !self.stalls.is_leaving()) else { return };
         if self.old_versions.needs_entry() && !self.reads.pins(self.state.compacted(), now) {
-            let accepted = self.propose_command(Command::Scrub { limit: old_versions::ENTRY_LIMIT });
+            let accepted = self.propose_command(now, Command::Scrub { limit: old_versions::ENTRY_LIMIT });
             self.old_versions.proposed(accepted);
         }
-        if self.membership_acks.needs_seal() && self.propose_command(Command::Nothing) {
+        if self.membership_acks.needs_seal() && self.propose_command(now, Command::Nothing) {
             self.membership_acks.seal_proposed();
         }
-        self.switch_format();
+        self.switch_format(now);
         if self.proposals.has_outgoing() {
             self.propose_writes(now, Stamp { term: self.role.term, clock });
         }
     }
 
+    /// Logs who leads, and for how long there was no quorum. It precedes the lease entries, so the timeline has an outage before the expiries
+    /// that follow from it.
+    pub(super) fn report_leadership(&mut self, now: Nanos) {
+        if self.consensus.is_sole_voter() {
+            self.outages.quorum_seen(now, true);
+        }
+        if let Some(report) = self.outages.report
+            && self.formats.in_log(&self.state, self.role.term) >= TIMELINE_FORMAT
+            && self.propose_command(now, Command::Leadership(report))
+        {
+            self.outages.report = None;
+        }
+    }
+
     /// Logs that entries of a newer format follow, as soon as all members can apply them, and none holds the formats.
-    fn switch_format(&mut self) {
+    fn switch_format(&mut self, now: Nanos) {
         let term = self.role.term;
         if (!self.formats.is_held(&self.state) || self.bugs.has(Bug::HoldIgnored))
             && let Some(format) = self.formats.next(&self.state, term)
             && !self.consensus.is_change_pending()
         {
-            self.propose_format(format);
+            self.propose_format(now, format);
         } else if self.formats.needs_history_id(&self.state, term) {
-            self.propose_format(self.state.format());
+            self.propose_format(now, self.state.format());
         }
     }
 
@@ -103,9 +118,9 @@ impl Replica {
     }
 
     /// Proposes a command of the replica's own. Returns whether Raft accepted it.
-    pub(super) fn propose_command(&mut self, command: Command) -> bool {
+    pub(super) fn propose_command(&mut self, now: Nanos, command: Command) -> bool {
         let quota_bytes = self.space_limit.entry_quota(&self.state);
-        let leader = FromLeader { quota_bytes, ..FromLeader::default() };
+        let leader = FromLeader { quota_bytes, unix_ms: self.dates.unix_ms(now), ..FromLeader::default() };
         self.consensus.propose(vec![self.proposals.anonymous(leader, command, Vec::new())])
     }
 

@@ -171,10 +171,12 @@ impl Replica {
                 let status = Box::new(self.status(now));
                 self.answer(ticket, Ok(Answer::Status(status)));
             }
-            (Read::LeaseChanges { cursor, ids }, _) => match self.state.may_connect(user.as_deref()) {
-                Ok(()) => self.lease_changes.ask(now, ticket, user, cursor, ids),
-                Err(refusal) => self.answer(ticket, Err(refusal.into())),
-            },
+            (Read::LeaseChanges { cursor, ids, key_prefix }, _) => {
+                match self.state.may_connect(user.as_deref()) {
+                    Ok(()) => self.lease_changes.ask(now, ticket, user, cursor, ids, key_prefix.as_deref()),
+                    Err(refusal) => self.answer(ticket, Err(refusal.into())),
+                }
+            }
             (read, Consistency::Linearizable) => self.reads.add(ticket, Asked { user, read }, now, clock),
             (read, Consistency::Serializable) => self.with_reads(|reads, state, out| {
                 reads.add_serializable(state, ticket, Asked { user, read }, now, clock, out);
@@ -311,8 +313,18 @@ impl Replica {
         let is_from_leader = matches!(raft.kind(), RaftKind::Append | RaftKind::Heartbeat);
         if is_from_leader && raft.term >= self.role.term {
             self.liveness.leader_heard(now);
+            self.outages.quorum_seen(now, false);
             self.early_election.cancel();
             self.reads.revision_times.leader_heard(now, raft.commit, self.stalls.disk_waiting(now));
+        }
+        match raft.kind() {
+            RaftKind::VoteResponse => self.outages.vote_heard(now, &raft),
+            RaftKind::HeartbeatResponse
+                if self.role.is_leader && self.liveness.reaches_quorum(now, &self.consensus) =>
+            {
+                self.outages.quorum_seen(now, true)
+            }
+            _ => {}
         }
         let term = raft.term;
         let index = raft.commit;

@@ -170,6 +170,9 @@ impl Replica {
     /// that it did not propose, and the new leader commits the others. So the writes that it got wait for their outcome.
     pub(crate) fn leader_changed(&mut self, now: Nanos, old: MemberId) {
         self.liveness.leader_changed(now);
+        if self.role.is_leader {
+            self.outages.leads(now);
+        }
         if self.role.leader != 0 {
             self.election_advanced(now);
         }

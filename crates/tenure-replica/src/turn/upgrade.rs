@@ -46,23 +46,24 @@ impl Replica {
             _ if is_busy => Err(Failure::LeaderChanged),
             Some(_) if self.liveness.is_leader_new(now) => Err(Failure::LeaderChanged),
             Some((member, _)) => Err(Failure::OldMembers { member }),
-            None if self.propose_format(format) => Ok(format),
+            None if self.propose_format(now, format) => Ok(format),
             None => Err(Failure::LeaderChanged),
         }
     }
 
     /// Returns whether Raft accepted the entry.
-    pub(super) fn propose_format(&mut self, format: u32) -> bool {
+    pub(super) fn propose_format(&mut self, now: Nanos, format: u32) -> bool {
         // Simulated members share a seed.
         let random = self.config.seed.wrapping_add(self.config.member.0);
         let history_id = (format >= HISTORY_FORMAT).then_some(HistoryId(random));
-        if !self.propose_command(Command::UseFormat { format, history_id }) {
+        if !self.propose_command(now, Command::UseFormat { format, history_id }) {
             return false;
         }
         if format > self.state.format() {
             tracing::info!(format, "the cluster switches to a format that older versions cannot read");
         }
         self.formats.switched(self.role.term, format);
+        self.report_leadership(now);
         true
     }
 }

@@ -16,5 +16,6 @@ mod renewals;
 mod restored;
 mod slow_disks;
 mod space_limit;
+mod timeline;
 mod waiting;
 mod write_ids;

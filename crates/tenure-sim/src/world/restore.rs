@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The date at which such a run begins.
+/// The date at which each run begins.
 const BEGIN_UNIX_MS: u64 = 1_800_000_000_000;
 /// How far the wall clock of a member may be ahead. Members must agree on the jump nevertheless.
 const AHEAD_MS_MAX: u64 = 5_000;
@@ -25,11 +25,9 @@ impl World {
         }
     }
 
-    /// Tells a process that starts the wall clock of its machine. Other runs need none.
+    /// Tells a process that starts the wall clock of its machine. The clocks differ only after a restore.
     pub(super) fn tell_date(&mut self, id: u64) {
-        if self.history.lost_revision.is_some() {
-            let unix_ms = BEGIN_UNIX_MS + self.h / MS + self.rng.below(AHEAD_MS_MAX);
-            self.input(id, Input::Date { unix_ms });
-        }
+        let ahead_ms = if self.history.lost_revision.is_some() { self.rng.below(AHEAD_MS_MAX) } else { 0 };
+        self.input(id, Input::Date { unix_ms: BEGIN_UNIX_MS + self.h / MS + ahead_ms });
     }
 }

@@ -1,16 +1,29 @@
-//! Keeps the leases of expired overrides after newer leases have pushed them out of the list of ended leases.
+//! Keeps expired leases after newer leases have pushed them out of the list of ended leases.
 //!
-//! An *override* is a key on a lease that replaces an item of a configuration set for a limited time. The history of the set shows expired
-//! overrides, so they must stay longer than other leases.
+//! The archive has two parts with separate limits. One has the leases of *overrides*: keys on a lease that replace an item of a
+//! configuration set for a limited time. The history of the set shows them. The other has the remaining expired leases, so that frequent
+//! releases do not erase which clients died. It is used only while the list itself has too few of them.
 
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{EndedLeases, Kept};
-use crate::applied::{Change, EndedLease};
+use crate::applied::{Change, Dropped, EndedLease};
 
-/// How many leases the archive has at most. All members must agree on it.
+/// How many leases each part has at most. All members must agree on it.
 pub const ARCHIVED_MAX: usize = 10_000;
+
+/// The indexes of the parts.
+pub(super) const OVERRIDES: usize = 0;
+pub(super) const EXPIRED: usize = 1;
+
+#[derive(Debug, Default)]
+pub(super) struct Part {
+    /// In ascending order.
+    pub numbers: VecDeque<u64>,
+    pub bytes: u64,
+}
 
 /// Room for both keys of an override, if set and item have the longest names.
 pub(crate) const OVERRIDE_NAMES_BYTES_MAX: usize = 1100;
@@ -27,41 +40,75 @@ impl EndedLease {
     pub fn expired_override(&self) -> Option<(&[u8], &[u8])> {
         self.keys.iter().find_map(|key| override_of(&key.key)).filter(|_| !self.cause.is_revoke())
     }
+
+    pub fn is_override(&self) -> bool {
+        self.keys.iter().any(|key| override_of(&key.key).is_some())
+    }
+
+    /// The part of the archive for this lease. `None` if it was revoked.
+    pub(super) fn part(&self) -> Option<usize> {
+        (!self.cause.is_revoke()).then(|| if self.is_override() { OVERRIDES } else { EXPIRED })
+    }
+
+    fn note_dropped(&self, dropped: &mut Dropped) {
+        *dropped = Dropped { number: self.number, unix_ms: self.unix_ms }.max(*dropped);
+    }
 }
 
 impl EndedLeases {
-    /// Archives the oldest lease of the list before it is dropped, if it is an expired override.
-    pub fn archive_oldest(&mut self, changes: &mut Vec<Change>) {
-        let oldest = self.kept.front().filter(|oldest| oldest.lease.expired_override().is_some());
-        let Some(lease) = oldest.map(|oldest| Arc::clone(&oldest.lease)) else { return };
-        if self.archive.len() == ARCHIVED_MAX {
-            self.drop_archived(changes);
+    /// Archives the oldest lease of the list before it is dropped, if it must stay. `dropped` notes the last expired lease that is lost. It
+    /// is `None` before the format has a timeline, and then only overrides are archived.
+    pub fn archive_oldest(&mut self, dropped: Option<&mut Dropped>, changes: &mut Vec<Change>) {
+        let Some(Kept { lease, .. }) = self.kept.front() else { return };
+        let part = match (lease.part(), dropped) {
+            (None, _) | (Some(EXPIRED), None) => return,
+            (Some(EXPIRED), Some(dropped)) if self.expired_count > ARCHIVED_MAX => {
+                return lease.note_dropped(dropped);
+            }
+            (Some(part), _) => part,
+        };
+        let lease = Arc::clone(lease);
+        if part == OVERRIDES && self.parts[part].numbers.len() == ARCHIVED_MAX {
+            self.drop_archived(part, None, changes);
         }
         changes.push(Change::Archived(Arc::clone(&lease)));
-        self.add_archived(lease);
+        self.add_archived(part, lease);
     }
 
     /// Loads stored rows in any order, after the list.
     pub fn load_archive(&mut self, mut rows: Vec<EndedLease>) -> Result<(), &'static str> {
         rows.sort_unstable_by_key(|lease| lease.number);
         let first_kept = self.kept.front().map_or(0, |kept| kept.lease.number);
-        if rows.len() > ARCHIVED_MAX || rows.last().is_some_and(|last| last.number >= first_kept) {
-            return Err("archived leases are too many, or too new");
+        for lease in rows {
+            let part = lease.part().ok_or("an archived lease has not expired")?;
+            if self.parts[part].numbers.len() == ARCHIVED_MAX || lease.number >= first_kept {
+                return Err("archived leases are too many, or too new");
+            }
+            self.add_archived(part, Arc::new(lease));
         }
-        rows.into_iter().for_each(|lease| self.add_archived(Arc::new(lease)));
         Ok(())
     }
 
-    pub(super) fn drop_archived(&mut self, changes: &mut Vec<Change>) {
-        let oldest = self.archive.pop_front().expect("the archive has reached a limit").lease;
+    pub(super) fn drop_archived(
+        &mut self,
+        part: usize,
+        dropped: Option<&mut Dropped>,
+        changes: &mut Vec<Change>,
+    ) {
+        let number = self.parts[part].numbers.pop_front().expect("the part has reached a limit");
+        let oldest = self.archive.remove(&number).expect("a part has only archived leases").lease;
         self.fingerprint.remove(oldest.fingerprint());
-        self.archive_bytes -= oldest.bytes();
-        changes.push(Change::ArchivedGone(oldest.number));
+        self.parts[part].bytes -= oldest.bytes();
+        if let (EXPIRED, Some(dropped)) = (part, dropped) {
+            oldest.note_dropped(dropped);
+        }
+        changes.push(Change::ArchivedGone(number));
     }
 
-    fn add_archived(&mut self, lease: Arc<EndedLease>) {
+    fn add_archived(&mut self, part: usize, lease: Arc<EndedLease>) {
         self.fingerprint.add(lease.fingerprint());
-        self.archive_bytes += lease.bytes();
-        self.archive.push_back(Kept::of(lease));
+        self.parts[part].bytes += lease.bytes();
+        self.parts[part].numbers.push_back(lease.number);
+        self.archive.insert(lease.number, Kept::of(lease));
     }
 }

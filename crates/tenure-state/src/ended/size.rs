@@ -3,12 +3,13 @@
 
 use alloc::vec::Vec;
 
+use super::archive::{ARCHIVED_MAX, EXPIRED};
 use super::{EndedLeases, FIRST_POSITION, KEPT_MAX};
-use crate::applied::{Change, EndCause, EndedLease};
+use crate::applied::{Change, Dropped, EndCause, EndedLease};
 
 /// Enough for [`KEPT_MAX`] leases of locks with ordinary names.
 pub const KEPT_BYTES_MAX: u64 = 64 << 20;
-/// Enough for [`super::ARCHIVED_MAX`] overrides with the longest names.
+/// For each part of the archive. Enough for [`ARCHIVED_MAX`] overrides with the longest names.
 pub const ARCHIVED_BYTES_MAX: u64 = 16 << 20;
 
 /// The sizes without texts.
@@ -31,20 +32,28 @@ impl EndedLease {
 
 impl EndedLeases {
     pub fn bytes(&self) -> u64 {
-        self.kept_bytes + self.archive_bytes
+        self.kept_bytes + self.parts.iter().map(|part| part.bytes).sum::<u64>()
     }
 
-    /// Drops the oldest lease of the archive or the list, if one of them is too large. Returns whether it did.
-    pub fn shrink(&mut self, changes: &mut Vec<Change>) -> bool {
-        if self.archive_bytes > ARCHIVED_BYTES_MAX {
-            self.drop_archived(changes);
+    /// Drops the oldest lease of the archive or the list, if one of them is too large. Returns whether it did. For `dropped`, see
+    /// [`EndedLeases::archive_oldest`].
+    pub fn shrink(&mut self, dropped: Option<&mut Dropped>, changes: &mut Vec<Change>) -> bool {
+        if let Some(part) = self.too_large_part() {
+            self.drop_archived(part, dropped, changes);
         } else if self.is_list_too_large() {
-            self.archive_oldest(changes);
+            self.archive_oldest(dropped, changes);
             changes.push(Change::EndedGone(self.drop_oldest()));
         } else {
             return false;
         }
         true
+    }
+
+    fn too_large_part(&self) -> Option<usize> {
+        if self.parts[EXPIRED].numbers.len() > ARCHIVED_MAX.saturating_sub(self.expired_count) {
+            return Some(EXPIRED);
+        }
+        self.parts.iter().position(|part| part.bytes > ARCHIVED_BYTES_MAX)
     }
 
     /// The last lease always stays, because only its row has the last number.
@@ -56,7 +65,7 @@ impl EndedLeases {
     pub fn assert_limits(&self, limits_bytes: bool) {
         if limits_bytes {
             assert!(self.kept.len() <= KEPT_MAX && !self.is_list_too_large());
-            assert!(self.archive_bytes <= ARCHIVED_BYTES_MAX);
+            assert_eq!(self.too_large_part(), None);
         } else {
             assert_eq!(self.kept.len() as u64, (self.last - FIRST_POSITION).min(KEPT_MAX as u64));
         }

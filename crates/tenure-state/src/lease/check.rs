@@ -40,6 +40,7 @@ impl LeaseTable {
         }
         self.assert_groups();
         self.assert_guards();
+        self.assert_graced();
         assert_eq!(count, self.index.len(), "the index and the slab differ in size");
         let mut fingerprint = Sum::default();
         self.slab.iter().for_each(|lease| fingerprint.add(fingerprint::of_lease(&lease.row())));

@@ -63,6 +63,8 @@ impl Log {
                 | Change::ArchivedGone(_)
                 | Change::EndedGone(_)
                 | Change::Receipt(_)
+                | Change::Event(_)
+                | Change::EventGone(_)
                 | Change::Member(_)
                 | Change::MemberGone(_)
                 | Change::Auth(_) => {}

@@ -40,6 +40,7 @@ fn sound() -> Rows {
             auth: AuthSettings { enabled: true, revision: 6 },
             pending_jump: None,
             history_id: None,
+            timeline: Default::default(),
             cache_prefixes: [].into(),
         },
         records: vec![

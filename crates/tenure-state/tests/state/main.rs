@@ -14,5 +14,6 @@ mod model;
 mod permissions;
 mod scripts;
 mod store;
+mod timeline;
 mod txn_check;
 mod work;

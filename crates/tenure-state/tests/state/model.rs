@@ -91,6 +91,7 @@ impl Rows {
                     assert_eq!(before, None, "a number is given once");
                 }
                 Change::Receipt(_) => panic!("no write has an ID"),
+                Change::Event(_) | Change::EventGone(_) => panic!("the format has no timeline"),
                 Change::Archived(_) | Change::ArchivedGone(_) | Change::EndedGone(_) => {
                     panic!("no run ends so many leases")
                 }

@@ -91,6 +91,7 @@ fn backup_from(first: Change) -> Vec<u8> {
         auth: AUTH,
         pending_jump: None,
         history_id: None,
+        timeline: Default::default(),
         cache_prefixes: [].into(),
     };
     backup_of(meta, &changes)
@@ -328,11 +329,24 @@ fn history_ids_decide_what_a_backup_continues_and_in_doubt_it_continues_nothing(
 }
 
 #[test]
+fn a_restored_cluster_begins_a_new_timeline() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let path = dir.path().join("backup");
+    let root = dir.path().join("restored");
+    let label = Label { history_id: Some(HistoryId(7)), had_timeline: true, ..Label::default() };
+    let meta = Meta { applied: 77, format: STRICT_FORMAT, ..State::new().meta() };
+    std::fs::write(&path, labelled(label, meta, &[Change::Member(named("old", 0xa1))])).expect("a file");
+    restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
+    let Recovered { state, .. } = open(&root);
+    assert_eq!((state.format(), state.last_event()), (TIMELINE_FORMAT, 0));
+}
+
+#[test]
 fn a_label_is_reported_but_not_restored() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
     let path = dir.path().join("backup");
     let root = dir.path().join("restored");
-    let label = Label { history_id: Some(HistoryId(7)), is_possibly_stale: true };
+    let label = Label { history_id: Some(HistoryId(7)), is_possibly_stale: true, had_timeline: false };
     let meta = Meta { applied: 77, format: STRICT_FORMAT, ..State::new().meta() };
     let backup = labelled(label, meta, &[Change::Member(named("old", 0xa1))]);
     assert_eq!(Position::at_start(&backup).map(|position| position.label), Some(label));

@@ -221,6 +221,7 @@ fn of_rows(dir: &DataDir) -> io::Result<Contents> {
                 | Row::LeaseEnded(_)
                 | Row::Archived(_)
                 | Row::Receipt(_)
+                | Row::Event(_)
                 | Row::Token(_),
             )
             | Err(_) => {}

@@ -141,6 +141,7 @@ fn checkpoint(applied: u64, mut changes: Vec<Change>) -> Checkpoint {
         auth: AuthSettings::default(),
         pending_jump: None,
         history_id: None,
+        timeline: Default::default(),
         cache_prefixes: [].into(),
     };
     Checkpoint { meta, term: 1, membership: membership(), changes }

@@ -1,15 +1,15 @@
-//! The rows of a backup. They omit the receipts and the ended leases, which a restored cluster does not need, and have the history ID in a
-//! [`Label`]. So a backup needs no newer format, and the backup jobs of older versions can still verify it.
+//! The rows of a backup. They omit the receipts, ended leases and events, which a restored cluster does not need, and have the history ID
+//! in a [`Label`]. So a backup needs no newer format, and the backup jobs of older versions can still verify it.
 
 use tenure_replica::row::{self, Row, RowKey};
-use tenure_state::command::STRICT_FORMAT;
+use tenure_state::command::{STRICT_FORMAT, TIMELINE_FORMAT};
 
 use super::{Store, StoreError};
 use crate::label::Label;
 
 /// The last format of rows without receipts.
 const ROWS_FORMAT: u32 = 7;
-const _: () = assert!(row::FORMAT == ROWS_FORMAT + 2, "decide whether backups need the new format");
+const _: () = assert!(row::FORMAT == ROWS_FORMAT + 3, "decide whether backups need the new format");
 
 impl Store {
     /// Like [`Store::read`], for a backup.
@@ -18,9 +18,9 @@ impl Store {
         is_possibly_stale: bool,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let omitted =
-            [RowKey::LeaseEnded(0), RowKey::Archived(0), RowKey::Receipt(0)].map(|key| key.encode()[0]);
-        let mut label = Label { history_id: None, is_possibly_stale };
+        let omitted = [RowKey::LeaseEnded(0), RowKey::Archived(0), RowKey::Receipt(0), RowKey::Event(0)]
+            .map(|key| key.encode()[0]);
+        let mut label = Label { is_possibly_stale, ..Label::default() };
         self.read_except(&omitted, |key, value, omitted_count| {
             visit(key, adjusted(key, value, omitted_count, &mut label).as_deref().unwrap_or(value))
         })
@@ -36,6 +36,7 @@ fn adjusted(key: &[u8], value: &[u8], omitted_count: u64, label: &mut Label) -> 
         Row::Format { format, origin } => Some(row::encode_format(origin, format.min(ROWS_FORMAT))),
         Row::Head(mut head) => {
             head.row_count = head.row_count.checked_sub(omitted_count)?;
+            label.had_timeline = head.meta.format >= TIMELINE_FORMAT;
             head.meta.format = head.meta.format.min(STRICT_FORMAT);
             label.history_id = head.meta.history_id.take();
             Some(row::encode_head(&head))

@@ -88,6 +88,7 @@ fn checkpoint(applied: u64) -> Checkpoint {
         auth: AuthSettings::default(),
         pending_jump: None,
         history_id: None,
+        timeline: Default::default(),
         cache_prefixes: [].into(),
     };
     // Writes all records again, so that a commit changes many pages.

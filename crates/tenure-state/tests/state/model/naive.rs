@@ -156,6 +156,7 @@ impl Model {
                 self.take_over(*grace);
                 Ok(Reply::TakeOver)
             }
+            Command::Leadership(_) => unreachable!("the model has no timeline"),
             Command::Jump { .. } => unreachable!("the model has no gaps between revisions"),
             Command::UseFormat { format, .. } => {
                 if self.format < LEASES_FORMAT {
@@ -207,8 +208,11 @@ impl Model {
                 if renewal.ids.iter().any(|id| self.is_holder_only(*id)) {
                     return Err(Refusal::PermissionDenied);
                 }
+                let before = self.leases.clone();
                 let renewed = self.renew(renewal, at);
-                Reply::Renewed { renewed, revision: Revision(self.revision()) }
+                let has_changed = |id: &LeaseId| before[id].terms.ttl != self.leases[id].terms.ttl;
+                let ttl_changes = before.keys().copied().filter(has_changed).collect();
+                Reply::Renewed { renewed, ttl_changes, revision: Revision(self.revision()) }
             }
             Write::Revoke { id } => {
                 self.leases.get(id).ok_or(Refusal::LeaseNotFound)?;

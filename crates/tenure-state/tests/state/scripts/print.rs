@@ -46,6 +46,8 @@ pub fn change(change: &Change) -> Option<String> {
         Change::ArchivedGone(number) => Some(format!("row archived #{number} gone")),
         Change::Member(changed) => Some(format!("row {}", member(changed))),
         Change::MemberGone(id) => Some(format!("row member {id} removed")),
+        Change::Event(event) => Some(format!("row {event:?}")),
+        Change::EventGone(number) => Some(format!("row event #{number} gone")),
         Change::Receipt(receipt) => Some(format!("row {receipt:?}")),
         Change::Auth(row) => Some(format!("row {row:?}")),
     }
@@ -160,7 +162,7 @@ pub fn reply(reply: &Reply) -> Vec<String> {
             }));
             lines
         }
-        Reply::Renewed { renewed: leases, revision } => {
+        Reply::Renewed { renewed: leases, revision, .. } => {
             let mut lines = vec![format!("ok rev={revision}")];
             lines.extend(leases.iter().map(renewed));
             lines

@@ -123,6 +123,7 @@ impl Session {
                     self.members.insert(*id, None);
                 }
                 Change::Receipt(_) => panic!("no write has an ID"),
+                Change::Event(_) | Change::EventGone(_) => panic!("the format has no timeline"),
                 Change::Archived(_) | Change::ArchivedGone(_) | Change::EndedGone(_) => {
                     panic!("no script ends so many leases")
                 }
