@@ -5,11 +5,13 @@ import { patch } from './lib/dom.js';
 import { t } from './lib/i18n.js';
 import { listeners, refresh, track } from './lib/live.js';
 import { agent, summary } from './lib/reads.js';
+import { releaseLists, watchLists } from './lib/steady.js';
 import { View } from './lib/url.js';
 import { caches } from './pages/caches.js';
 import { clients } from './pages/clients.js';
 import { cluster } from './pages/cluster.js';
 import { set, sets } from './pages/config.js';
+import { events } from './pages/events.js';
 import { job, jobs } from './pages/jobs.js';
 import { key } from './pages/key.js';
 import { tree } from './pages/keys.js';
@@ -33,6 +35,7 @@ const PAGES = new Map(
   Object.entries({
     '': overview,
     search,
+    events,
     leases,
     lease,
     locks,
@@ -100,6 +103,7 @@ function navigate() {
   }
   const before = view;
   view = new View(location.hash);
+  releaseLists();
   draw();
   if (before.page !== view.page || before.text('page') !== view.text('page')) scrollTo(0, 0);
   // The link that had the focus may be gone.
@@ -120,6 +124,7 @@ listeners.push(schedule);
 setInterval(() => document.hidden || tick(), 100);
 // Ages grow even if no read ends.
 setInterval(schedule, 1000);
+watchLists();
 applySettings();
 view = new View(location.hash);
 navigate();

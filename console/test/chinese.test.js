@@ -28,7 +28,7 @@ test('each text has a translation with the same placeholders, and each translati
 test('each kind of fact in an explanation has a phrase', () => {
   const reports = '../../crates/tenure-agent/src/reports/';
   const rust = [read(`${reports}explain.rs`), ...files(`${reports}explain/`, '.rs')].join('\n');
-  const tables = { Cause: 'CAUSES', Standing: 'STANDINGS', Event: 'EVENTS', Unknown: 'UNKNOWN' };
+  const tables = { Cause: 'CAUSES', Standing: 'STANDINGS', Event: 'EVENTS', Unknown: 'UNKNOWN', Fate: 'FATES', Gap: 'GAPS' };
   const enums = [...rust.matchAll(/serde\(tag = "kind"[^]*?enum (\w+) \{([^]*?)^\}/gm)];
   assert.deepEqual(enums.map(([, name]) => name).sort(), Object.keys(tables).sort());
   for (const [, name, variants] of enums) {
@@ -36,6 +36,11 @@ test('each kind of fact in an explanation has a phrase', () => {
     const [, table] = new RegExp(`const ${tables[name]} = \\{([^]*?)^\\}`, 'm').exec(read('../src/lib/explain.js'));
     assert.deepEqual(matches(table, /^ {2}(\w+):/gm).sort(), kinds.sort(), name);
   }
+});
+
+test('each kind of problem has a wording', () => {
+  const kinds = matches(read('../../crates/tenure-agent/src/reports/problems/problem.rs'), /"(\w+)" +(?:Critical|Warning|Notice);/g);
+  assert.deepEqual(matches(read('../src/pages/attention.js'), /^ {2}(\w+): (?:\(|of)/gm).sort(), kinds.sort());
 });
 
 test('a Chinese browser gets Chinese explanations and dialogs', async (t) => {

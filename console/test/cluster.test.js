@@ -98,4 +98,5 @@ test('open pages outlast the leader, look stale without a quorum, and recover', 
   await see(page, 'after-the-outage');
   await gone(page.locator('main.stale'));
   await see(members, '3 / 3');
+  await see(members.locator('.events'), 'new leader');
 });

@@ -12,7 +12,7 @@ test('each empty page shows a command that fills it', async (t) => {
   const { cluster, agent } = empty;
   const page = await open(t, agent);
   // Later pages must still be empty after the commands of earlier ones.
-  const views = ['keys', '', 'leases', 'locks', 'leases?state=pending', 'leases?state=late', 'services', 'config', 'jobs', 'sessions'];
+  const views = ['keys', '', 'leases', 'locks', 'leases?state=waiting', 'leases?state=late', 'services', 'config', 'jobs', 'sessions'];
   for (const view of views) {
     await go(page, view);
     const command = page.locator('.empty .command code').first();

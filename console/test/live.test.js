@@ -66,6 +66,27 @@ test('an update keeps the focus and what the user is typing', async (t) => {
   assert.equal(await page.locator('[name=prefix]').inputValue(), 'half-done');
 });
 
+for (const [name, enter, leave] of [
+  ['pointer', (link) => link.hover(), (page) => page.locator('h1').hover()],
+  ['focus', (link) => link.press('Tab'), (page) => page.keyboard.press('/')],
+]) {
+  test(`rows do not move under the ${name}`, async (t) => {
+    const grant = (ttl) => cluster.json('lease', 'grant', ttl, '--holder', `${name}-${ttl}`);
+    const [first, second] = [await grant('2h'), await grant('3h')];
+    const page = await open(t, agent, `leases?holder=${name}`);
+    const order = async () => (await page.locator('td:first-child').allTextContents()).map((holder) => holder.slice(-2));
+    await enter(page.getByRole('link', { name: second.id }));
+    await grant('1h');
+    await cluster.json('lease', 'revoke', first.id);
+    await see(page.locator('.unlisted'), first.id);
+    await see(page, 'The order is frozen');
+    assert.deepEqual(await order(), ['2h', '3h', '1h']);
+    await leave(page);
+    await gone(page.locator('.frozen'));
+    assert.deepEqual(await order(), ['1h', '3h']);
+  });
+}
+
 test('a URL shows the same view in another browser', async (t) => {
   await Promise.all(['a&b c', 'other'].map((holder) => cluster.json('lease', 'grant', '100ms', '--holder', holder)));
   const page = await open(t, agent, 'leases');

@@ -41,7 +41,7 @@ test('with TLS and a limited user, the console can do only what the user can', a
   assert.deepEqual([await value('shop/motto'), await value('shared/motto')], ['new', 'old']);
   await go(page, 'key?key=private/plan');
   await see(page, /permission/);
-  for (const view of ['', 'leases', 'locks', 'services', 'config', 'jobs', 'sessions', 'keys', 'cluster']) await go(page, view);
+  for (const view of ['', 'events', 'leases', 'locks', 'services', 'config', 'jobs', 'sessions', 'keys', 'cluster']) await go(page, view);
   await see(page, /^Connected$/);
 
   const stranger = await open(t, { url: site.url.split('#')[0] });
@@ -97,7 +97,7 @@ test('on etcd, the console works, and says which details need Tenure', async (t)
   await cluster.json('config', 'set', 'shop', 'workers', '4');
   const page = await open(t, await cluster.console(), '');
   await see(page, /Connected · etcd 3\./);
-  for (const view of ['', 'leases', `lease?id=${id}`, 'locks', 'sessions']) {
+  for (const view of ['', 'events', 'leases', `lease?id=${id}`, 'locks', 'sessions']) {
     await go(page, view);
     await see(page.locator('.view'), /needs? Tenure/);
   }
@@ -123,7 +123,10 @@ test('on etcd, the console works, and says which details need Tenure', async (t)
   assert.equal(String(await cluster.value('greeting')), 'edited');
   await go(page, 'leases');
   await press(row(page, id), `Revoke ${id}`);
+  await see(dialog(page), 'Its first key is greeting.');
   assert.equal(await dialog(page).locator('input').count(), 0, 'etcd keeps no reason');
   await submit(page);
   assert.equal(await cluster.value('greeting'), null);
+  await go(page, 'key?key=greeting');
+  await see(page.locator('.lead'), 'deleted');
 });

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { api, consulPut } from './harness/api.js';
+import { consulPut } from './harness/api.js';
 import { grantAll, numbers, register } from './harness/crowd.js';
 import { Cluster, gone, open, press, row, see, start, until } from './harness/index.js';
-import { SCREENS, layoutFlaws } from './harness/layout.js';
+import { PHONE, SCREENS, layoutFlaws } from './harness/layout.js';
 
 const { cluster, agent } = await start();
 
@@ -19,14 +19,14 @@ test('a node with a critical check needs attention', async (t) => {
 });
 
 test('a user who sees only some leases is not told that all is well', async (t) => {
-  const json = { ...(await api(agent, 'summary')).data, leases: null };
-  const page = await open(t, agent, '', { prepare: (context) => context.route('**/v1/summary', (route) => route.fulfill({ json })) });
-  await see(page, 'Only the leases and locks that you may see were checked.');
+  const json = { problems: [], total: 0, total_is_exact: true, unchecked: ['leases', 'locks'].map((area) => ({ area, kind: 'limited' })) };
+  const page = await open(t, agent, '', { prepare: (context) => context.route('**/v1/problems', (route) => route.fulfill({ json })) });
+  await see(page, 'Leases, Locks · Only those that you may see were checked.');
   await gone(page.locator('.verdict'));
 });
 
 test('all is well, or the worst comes first and the rest is counted', async (t) => {
-  const page = await open(t, agent, '', { viewport: SCREENS.phone });
+  const page = await open(t, agent, '', PHONE);
   await see(page, 'All is well.');
   for (const number of numbers(12)) {
     await Promise.all(['passing', 'critical'].map((state) => register(agent, `a${number}`, `${state}${number}`, state)));
@@ -89,7 +89,8 @@ test('without a quorum, a new console says what happened and what to do', async 
   const three = await Cluster.start({ size: 3 });
   const [last, ...others] = three.members;
   await Promise.all(others.map((member) => member.process.stop()));
-  const page = await open(t, await three.console('--command-timeout', '2s'), undefined, { viewport: SCREENS.phone });
+  const lostAt = performance.now();
+  const page = await open(t, await three.console('--command-timeout', '2s'), undefined, PHONE);
   await see(page.locator('.outage'), 'Only 1 of 3 voting members can be reached, and 2 are needed.');
   await see(page.locator('.outage'), 'Restart n2, n3');
   await see(page.locator('.connection'), 'No quorum');
@@ -101,7 +102,11 @@ test('without a quorum, a new console says what happened and what to do', async 
   await last.process.stop();
   await see(page.locator('.outage'), 'No member answers');
   await see(page.locator('.tile', { hasText: 'Members' }), '–');
+  await until('an outage that is longer than an election', () => performance.now() - lostAt > 4000);
   three.members.forEach((member) => member.start());
   await gone(page.locator('.outage'));
-  await see(page, 'All is well.');
+  await see(page.locator('.concerns'), 'quorum lost');
+  await gone(page.locator('.concerns li', { hasText: 'unreachable' }));
+  await page.getByRole('link', { name: 'quorum lost' }).click();
+  await see(page, 'Last loss of the quorum');
 });

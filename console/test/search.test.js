@@ -16,7 +16,8 @@ test('each kind is found by a part of its name in any case, and leases by their 
   cluster.spawn('cron', 'run', 'my-Zoo-feeding', '--every', '0 3 * * *', '--', 'true');
   await Promise.all([
     register(agent, 'my-Zoo-shop', 'my-Zoo-till', 'passing', { Address: '127.4.5.6' }),
-    cluster.json('config', 'set', 'my-Zoo-hours', 'winter.my-Zoo-opens', 'never-found'),
+    cluster.json('config', 'set', 'my-Zoo-hours', 'winter.my-Zoo-opens', 'at-sunrise'),
+    cluster.json('config', 'set', 'vault', 'password', 'never-found'),
     cluster.json('lease', 'grant', '100ms', '--holder', 'Émile', '--on', 'my-Zoo-cage'),
     cluster.put('zOO-map', 'x'),
   ]);
@@ -44,6 +45,7 @@ test('each kind is found by a part of its name in any case, and leases by their 
     [id, 'keeper'],
     ['4.5.6:80', 'till'],
     ['éMI', 'cage'],
+    ['SUNRISE', 'at-sunrise'],
     ['never-found', 'No name contains this text.'],
   ]) {
     await search(text);

@@ -78,6 +78,25 @@ test('holders, locks and reasons stay text', async (t) => {
   await showsAsText(page, page.locator('.lead'), `because ${SHOWN}`);
 });
 
+test('events and the explanations of keys stay text', async (t) => {
+  const { ID } = await cluster.gateway('lease/grant', { TTL: 3600 });
+  const id = BigInt(ID).toString(16);
+  await cluster.json('put', `gone${RAW}`, '', '--lease', id);
+  await cluster.json('lease', 'revoke', id, '--reason', `because ${RAW}`);
+  await cluster.grant('--on', `gone${RAW}`);
+  await cluster.json('lock', 'break', `gone${RAW}`, '--reason', `stuck ${RAW}`);
+  await cluster.json('config', 'set', 'gone', 'banner', RAW, '--for', '1h');
+  const page = await open(t, agent);
+  for (const other of ['中文', 'English']) {
+    await go(page, 'events?name=gone');
+    for (const text of [`gone${SHOWN}`, `because ${SHOWN}`, `stuck ${SHOWN}`, 'banner = "<img'])
+      await showsAsText(page, page.locator('.events'), text);
+    await go(page, `key?key=gone${encodeURIComponent(RAW)}`);
+    await showsAsText(page, page.locator('.lead'), /gone<img src=x>.*because <img src=x>/);
+    await press(page, other);
+  }
+});
+
 test('services, configuration and sessions stay text', async (t) => {
   await cluster.register('web', 'a', '--tag', MARKUP, '--meta', `note=${MARKUP}`);
   await cluster.json('service', 'maintenance', 'web', 'a', '--reason', RAW);
@@ -96,6 +115,9 @@ test('the parameters of a URL stay text', async (t) => {
   const page = await open(t, agent, '');
   const views = [
     'search?q',
+    'events?name',
+    'events?kind',
+    'events?since',
     'lease?id',
     'leases?state',
     'leases?holder',

@@ -1,5 +1,7 @@
 // Builds elements, and updates the page in place, so that focus and selection survive. Data only ever becomes text nodes and attributes.
 
+import { keyOf, steady } from './steady.js';
+
 /** @typedef {Node | string | number | false | null | undefined | Children} Child */
 /** @typedef {Array<Child>} Children */
 /** @typedef {Record<string, string | number | boolean | null | undefined | ((event: any) => unknown)>} Attributes */
@@ -36,7 +38,7 @@ function nodes(child) {
 
 /** Gives an element these children, and keeps the nodes that it can. @param {Element} parent @param {Child} children */
 export function patch(parent, children) {
-  const wanted = nodes(children);
+  const wanted = steady(parent, nodes(children));
   const keys = new Set(wanted.map(keyOf));
   /** @type {Map<string, ChildNode>} */
   const keyed = new Map();
@@ -56,14 +58,9 @@ export function patch(parent, children) {
       return;
     }
     if (old !== here) parent.insertBefore(old, here);
-    update(old, node);
+    if (old !== node) update(old, node);
   });
   while (parent.childNodes.length > wanted.length) parent.lastChild?.remove();
-}
-
-/** @param {Node} node */
-function keyOf(node) {
-  return node instanceof Element ? node.getAttribute('data-key') : null;
 }
 
 /** @param {Node} old @param {Node} node */

@@ -1,9 +1,9 @@
-// Why a lease ended, in the user's language. The agent sends the English sentences, and the facts from which the Chinese ones are built.
+// What happened to a lease or key, in the user's language. The agent sends the English sentences, and the facts for the Chinese ones.
 
 import { lines, shown } from './bytes.js';
-import { duration, isChinese } from './i18n.js';
+import { clock, duration, isChinese } from './i18n.js';
 
-/** @import { Explanation, Fact } from './model.js' */
+/** @import { Explanation, Fact, KeyExplanation } from './model.js' */
 /** @typedef {Record<string, (fact: any) => string>} Phrases */
 
 /** @param {{id: string, holder?: string}} lease */
@@ -61,6 +61,8 @@ const EVENTS = {
       .filter(Boolean)
       .join('，'),
   last_renewal: () => '最后一次续约',
+  became_late: () => '没有及时续约，进入宽限期',
+  recovered: ({ late_ms }) => `在宽限期中 ${duration(late_ms)} 后恢复续约`,
   new_leader: () => '新的 Leader 接管集群',
   connection_closed: ({ address }) => `来自 ${address} 的客户端连接已断开`,
   connection_open: ({ address }) => `来自 ${address} 的客户端连接仍未断开`,
@@ -77,7 +79,31 @@ const UNKNOWN = {
   hidden: () => '持有者等详细信息（你无权查看此租约）',
   silent_member: ({ member, why }) => `客户端是否连接过 ${member}（该成员没有响应：${why}）`,
   forgotten_connection: () => '客户端当时是否保持连接（所有成员都没有该连接的记录）',
+  lateness: () => '更早是否进入过宽限期',
   next_holder: ({ resource, why }) => `此后由谁持有 ${shown(resource)}（${why}）`,
+};
+
+/** @type {Phrases} */
+const FATES = {
+  exists: () => '存在',
+  expired: () => '已被删除，因为其租约已过期',
+  revoked: ({ released }) => `已被删除，因为其租约已被${released ? '释放' : '撤销'}`,
+  deleted: ({ by_request }) => `已被${by_request ? '客户端' : ''}删除`,
+  lock_broken: (fact) => `已被删除，因为锁 ${EVENTS.broken(fact)}`,
+  unknown: () => '不存在，也没有关于它的记录',
+};
+
+/** @type {Phrases} */
+const GAPS = {
+  date: () => '确切时间',
+  deleter: () => '由谁删除（请查看审计日志）',
+  revoker: () => '由谁撤销（请查看审计日志）',
+  cause_of_deletion: () => '它是被客户端删除，还是随租约删除',
+  history: ({ before_revision }) => `修订号 ${before_revision} 之前此键是否存在（无法读取更早的历史）`,
+  later_changes: ({ before_revision }) => `此后到修订号 ${before_revision} 之间是否再次写入（历史已压缩）`,
+  ended_leases: ({ before }) => `${clock(new Date(before))} 之前结束的租约`,
+  old_server: () => '更多细节（集群运行的是 etcd 或较旧的版本）',
+  slow_history: () => '此键的历史（服务器没有及时响应）',
 };
 
 /** @param {Phrases} phrases @param {Fact} fact */
@@ -98,3 +124,9 @@ export const event = (moment, { released }) => (isChinese() ? phrase(EVENTS, { .
 
 /** @param {Explanation} explanation */
 export const unknown = ({ unknown, unknown_details }) => (isChinese() ? unknown_details.map((fact) => phrase(UNKNOWN, fact)) : unknown);
+
+/** @param {KeyExplanation} fate */
+export const keySentence = (fate) => (isChinese() ? `键 ${shown(fate.key)} ${phrase(FATES, fate)}。` : lines(fate.text));
+
+/** @param {KeyExplanation} explanation */
+export const keyGaps = ({ unknown, unknown_details }) => (isChinese() ? unknown_details.map((gap) => phrase(GAPS, gap)) : unknown);

@@ -33,6 +33,8 @@ export class Live {
   headers = new Headers();
   /** When the data arrived, as `performance.now()`. */
   at = 0;
+  /** A view sets this to `data` if it learns of a change. @type {T | null} */
+  outdated = null;
   isDue;
   isClosed = false;
   #route;
@@ -56,7 +58,7 @@ export class Live {
       const version = watch ? await versionOf(watch) : null;
       const pause = performance.now() - this.#triedAt;
       const credit = Math.min(CREDIT_MAX_MS, this.#credit + pause * share);
-      const isChanged = version !== this.#version && this.#version !== undefined && credit > 0;
+      const isChanged = (this.data === this.outdated || (version !== this.#version && this.#version !== undefined)) && credit > 0;
       // Without reports of changes, the data is read more often. These reads leave credit for changes.
       const isOld = pause > (watch && version === null ? Math.min(every, RETRY_MS) : every) && credit > CREDIT_MAX_MS / 2;
       if (this.isDue || (this.error?.isTransient ? pause > RETRY_MS : isChanged || isOld)) {

@@ -10,13 +10,18 @@
  * @typedef {{id: string, ttl: number, left: number, keys?: Text[], state?: string, ttl_ms?: number, left_ms?: number, late_ms?: number,
  *   grace_ms?: number, lifetime_ms?: number, holder?: string, parent?: string, claims?: Claim[], key_count?: number, granted_at?: string,
  *   renewed_from?: string, reserved_for?: string, end?: End, waiting?: boolean, holder_only?: boolean, cache_prefix?: Text,
- *   broken?: Broken}} Lease
+ *   broken?: Broken, first_key?: Text}} Lease
  */
 /** @typedef {{kind: string, [parameter: string]: any}} Fact A cause, an event or a state, with its parameters. */
 /**
  * @typedef {{explanation: string, cause?: Fact, outlook?: Fact, timeline: (Fact & {at: string, event: string})[], unknown: string[],
  *   unknown_details: Fact[], lease: Lease, released?: boolean, released_above?: boolean}} Explanation
  */
+/** @typedef {Fact & {key: Text, text: string, lease?: Explanation, unknown: string[], unknown_details: Fact[]}} KeyExplanation */
+/** @typedef {Fact & {text: string, count: number, leases: {id: string, name: Text, end?: End}[], shared: Fact[]}} Entry */
+/** @typedef {{cause: string, kinds: string[], since_unix_ms: number, until_unix_ms: number}} Gap */
+/** @typedef {{entries: Entry[], gaps: Gap[], next_page?: string, position: string}} Timeline */
+/** @typedef {{problems: Fact[], total: number, total_is_exact: boolean, unchecked: Fact[]}} Problems */
 /**
  * @typedef {{name: Text, lease: string, holder?: string, token: number, holders: number, waiting: number, since?: string,
  *   or_earlier?: boolean}} Lock
@@ -76,7 +81,7 @@
 /**
  * @typedef {{member_id: string, revision: number, is_tenure: boolean, version: string, db_size_in_use: number, db_size_quota: ?number,
  *   quota_warning: ?QuotaWarning, alarms: string[], leases: ?{active: number, pending: number, late: number, waiting: number},
- *   totals: ?{granted: number, expired: number, revoked: number}}} Summary
+ *   totals: ?{granted: number, expired: number, revoked: number, renewed?: number}}} Summary
  */
 /** @typedef {{role: ?string, node?: string, version?: string}} Agent */
 

@@ -1,196 +1,148 @@
-// What is wrong, worst first.
+// The problems that the agent has found, worst first.
 
+import { lines } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
 import { count, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
-import { COPY, LEASES, SCAN, isEtcd, isLimited, keys, members, summary } from '../lib/reads.js';
 import { href } from '../lib/url.js';
+import { lasted } from '../ui/events.js';
 import { leaseBar } from '../ui/leases.js';
-import { badge, data, panel, time } from '../ui/parts.js';
-import { memberName } from './cluster.js';
-import { JOBS, result } from './jobs.js';
+import { badge, data, dotted, panel, result, time, wrapping } from '../ui/parts.js';
+import { loaded } from '../ui/table.js';
 
-/** @import { Text } from '../lib/bytes.js' */
 /** @import { Child } from '../lib/dom.js' */
-/** @import { Live } from '../lib/live.js' */
-/** @import { AgentNode, Job, Lease, Lock, Service } from '../lib/model.js' */
-/** @typedef {{severity: number, kind: string, href: string, name: Text, detail?: Child}} Concern */
+/** @import { Fact, Problems } from '../lib/model.js' */
+/** @typedef {{area: string, target: string, title?: string, detail?: Child}} Wording `title` replaces the problem's name. */
 
-/** The severities, worst first. */
-const [CLUSTER_DOWN, SERVICE_DOWN, MEMBER_DOWN, JOB_FAILED, SERVICE_FAILING, WARNING, NOTICE] = [0, 1, 2, 3, 4, 5, 6];
-
-/** How many concerns are shown at first, and how many of each kind are read. */
-const [SHOWN, READ, JOBS_READ] = [8, 100, 1000];
-
-/** A queue of this length needs attention. */
-const LONG_QUEUE = 3;
+/** How many problems are shown at first. */
+const SHOWN = 8;
 
 /** @param {import('../lib/url.js').View} view */
 export function attention(view) {
-  /** @type {Live<Service[]>} */
-  const services = read(`services?unhealthy&worst_first&limit=${READ}`, COPY);
-  /** @type {Live<Service[]>[]} */
-  const [resting, warning] = ['state=maintenance', 'warning'].map((only) =>
-    read(`services?${only}&worst_first&limit=${READ}`, { every: 2000 }),
-  );
-  /** @type {Live<Job[]>} */
-  const jobs = read(`jobs?limit=${JOBS_READ}`, JOBS);
-  /** @type {Live<{service: string, at: string}[]> | null} */
-  const lost = isEtcd() ? null : read(`services?lost&limit=${READ}`, keys('/services/'));
-  /** @type {Live<Lease[]> | null} */
-  const late = isEtcd() ? null : read(`leases?state=late&limit=${READ}`, LEASES);
-  /** @type {Live<Lock[]> | null} */
-  const locks = isEtcd() ? null : read(`locks?contended&limit=${READ}`, keys(''));
-  /** @type {Live<AgentNode[]> | null} */
-  const nodes = isEtcd() ? null : read(`nodes?limit=${READ}`, { ...keys('/consul/nodes/'), ...SCAN });
-  const failing = (nodes?.data ?? []).filter((node) => node.status === 'critical');
-  const queues = (locks?.data ?? []).filter((lock) => lock.waiting >= LONG_QUEUE);
-  const concerns = [
-    ...ofCluster(),
-    ...(lost?.data ?? []).map(ofLostService),
-    ...(services.data ?? []).map(ofService),
-    ...failing.map(ofNode),
-    ...withoutFailures(resting)
-      .filter((one) => one.healthy === 0)
-      .map((one) => ({ ...ofService(one), detail: t('maintenance') })),
-    ...withoutFailures(warning).map((one) => ({ ...ofService(one), detail: t('a check warns') })),
-    ...(jobs.data ?? []).flatMap(ofJob),
-    ...(late?.data ?? []).map((lease) => ofLease(lease, late?.at ?? 0)),
-    ...queues.map(ofLock),
-  ].sort((one, other) => one.severity - other.severity);
-
-  /** @type {[string, Live<unknown> | null][]} */
-  const sources = [
-    [t('Cluster'), summary()],
-    [t('Members'), members(2000)],
-    [t('Services'), services.error ? services : lost],
-    [t('Nodes'), nodes],
-    [t('Jobs'), jobs],
-    [t('Leases'), late],
-    [t('Locks'), locks],
-  ];
-  const unchecked = sources.filter(([, live]) => live?.error).map(([name]) => name);
-  const notes = [
-    unchecked.length > 0 && t('This list may be incomplete. These cannot be read now: {kinds}.', { kinds: unchecked.join(', ') }),
-    isLimited() && t('Only the leases and locks that you may see were checked.'),
-    hasMore(jobs) && t('Only the first {count} jobs were checked.', { count: count(JOBS_READ) }),
-  ].flatMap((text) => (text ? [h('p.note', {}, text)] : []));
-  if (concerns.length === 0 && notes.length === 0) {
-    const isKnown = services.data && resting.data && warning.data && sources.every(([, live]) => !live || live.data);
-    const verdict = isKnown ? h('p.verdict.good', {}, t('All is well. Nothing needs attention.')) : h('p.verdict.plain', {}, t('Loading…'));
-    return panel(t('Needs attention'), verdict);
-  }
-
-  const lateCount = hasMore(late) ? summary().data?.leases?.late : 0;
-  const unread = [Number(services.headers.get('Tenure-Total')), lateCount ?? 0].reduce((sum, all) => sum + Math.max(0, all - READ), 0);
-  const isExact =
-    lateCount !== undefined &&
-    !hasMore(lost) &&
-    !hasMore(warning) &&
-    !(hasMore(locks) && queues.length === READ) &&
-    !(hasMore(nodes) && failing.length === READ);
-  const shown = view.text('all') ? concerns : concerns.slice(0, SHOWN);
-  const rest = { count: count(concerns.length + unread - shown.length) };
-  const more = [
-    isExact ? rest.count !== '0' && t('{count} more', rest) : rest.count === '0' ? t('There are more.') : t('over {count} more', rest),
-    shown.length < concerns.length && h('a', { href: view.with({ all: 1 }) }, t('Show all')),
-  ];
-  const total = concerns.length > 0 && badge(toneOf(concerns[0].severity), count(concerns.length + unread) + (isExact ? '' : '+'));
+  /** @type {import('../lib/live.js').Live<Problems>} The agent shares one result among all readers. */
+  const live = read('problems', { every: 500, isCheap: true });
+  const { problems = [], total = 0, total_is_exact: isExact, unchecked = [] } = live.data ?? {};
+  const rows = (view.text('all') ? problems : problems.slice(0, SHOWN)).map((problem) => row(problem, live.at));
+  const rest = { count: count(total - rows.length) };
+  const all = rows.length < problems.length && h('a', { href: view.with({ all: 1 }) }, t('Show all'));
+  const verdict =
+    unchecked.length > 0
+      ? h('p.note', {}, t('No problem was found.'))
+      : h('p.verdict.good', {}, t('All is well. Nothing needs attention.'));
   return panel(
-    [t('Needs attention'), total],
-    h('ul.rows.concerns', {}, shown.map(row)),
-    more.some(Boolean) && h('p.pager', {}, more),
-    notes,
+    [t('Needs attention'), rows.length > 0 && badge(toneOf(problems[0]), count(total) + (isExact ? '' : '+'))],
+    loaded(live, () => (rows.length > 0 ? h('ul.rows.concerns', {}, rows) : verdict)),
+    total > rows.length && h('p.pager', {}, isExact ? t('{count} more', rest) : t('over {count} more', rest), all),
+    notes(unchecked),
   );
 }
 
-/** @param {Live<unknown> | null} live */
-const hasMore = (live) => Boolean(live?.headers.has('Tenure-Next-Page'));
+/** @param {Fact} problem */
+const toneOf = ({ severity }) => (severity === 'critical' ? 'bad' : severity === 'warning' ? 'warn' : 'info');
 
-/** The others are listed for their failures. @param {Live<Service[]>} live */
-const withoutFailures = (live) => (live.data ?? []).filter((one) => one.critical + one.late === 0);
-
-/** @param {number} severity */
-const toneOf = (severity) => (severity < WARNING ? 'bad' : severity === WARNING ? 'warn' : 'info');
-
-/** @param {Concern} concern */
-function row({ severity, kind, href, name, detail }) {
-  const key = JSON.stringify([kind, href, name]);
+/** @param {Fact} problem @param {number} readAt */
+function row(problem, readAt) {
+  const { kind, name, at, lease } = problem;
+  const { area, target, title, detail } = WORDINGS[kind](problem, readAt);
   return h(
     'li',
-    { 'data-key': key },
-    h('span', {}, badge(toneOf(severity), kind)),
-    h('a', { href }, data(name)),
-    h('span.muted', {}, detail),
+    { 'data-key': JSON.stringify([kind, name, lease?.id, at]) },
+    h('span', {}, badge(toneOf(problem), area)),
+    h('a', { href: target }, title ?? data(name)),
+    h('span.muted', {}, dotted(detail, at && time(at))),
   );
 }
 
-/** @returns {Concern[]} */
-function ofCluster() {
-  const { alarms = [], quota_warning } = summary().data ?? {};
-  const cluster = members(2000).data;
-  /** @type {(severity: number, kind: string, name: string, detail?: Child) => Concern} */
-  const concern = (severity, kind, name, detail) => ({ severity, kind, href: href('cluster'), name, detail });
-  const hasLeader = !cluster || cluster.members.some((member) => member.id === cluster.leader);
-  const full = t('The store is full, so writes and new locks fail. Delete keys and compact, or raise the quota.');
-  return [
-    ...(hasLeader ? [] : [concern(CLUSTER_DOWN, t('Cluster'), t('no leader'))]),
-    ...alarms.map((alarm) => concern(CLUSTER_DOWN, t('Alarm'), alarm, alarm === 'NOSPACE' && full)),
-    ...(cluster?.members ?? [])
-      .filter((member) => !member.status || member.disk?.is_hung)
-      .map((member) =>
-        concern(
-          hasLeader ? MEMBER_DOWN : CLUSTER_DOWN,
-          t('Member'),
-          memberName(member),
-          member.status ? t('its disk hangs') : t('unreachable'),
-        ),
-      ),
-    ...(quota_warning ? [concern(WARNING, t('Store'), t('The store is {percent} % full.', { percent: quota_warning.used_percent }))] : []),
-  ];
-}
+/** @param {string} area @param {Child} [detail] */
+const ofCluster = (area, detail) => ({ area, target: href('cluster'), detail });
 
-/** @param {{service: string, at: string}} lost @returns {Concern} */
-function ofLostService({ service: name, at }) {
-  const detail = [t('its last instance has failed'), ' · ', time(at)];
-  return { severity: SERVICE_DOWN, kind: t('Service'), href: href('service', { name }), name, detail };
-}
+/** @param {Fact} problem @param {Child} detail */
+const ofService = ({ name }, detail) => ({ area: t('Service'), target: href('service', { name }), detail });
 
-/** @param {Service} service @returns {Concern} */
-function ofService({ service: name, healthy, critical, late, maintenance }) {
-  const detail = t('{healthy} of {all} healthy', { healthy, all: healthy + critical + late + maintenance });
-  const severity = healthy === 0 ? SERVICE_DOWN : critical > 0 ? SERVICE_FAILING : WARNING;
-  return { severity, kind: t('Service'), href: href('service', { name }), name, detail };
-}
+/** @param {Fact} problem */
+const ofHealth = (problem) =>
+  ofService(problem, t('{healthy} of {all} healthy', { healthy: problem.healthy ?? 0, all: problem.instances }));
 
-/** @param {AgentNode} node @returns {Concern} */
-function ofNode({ name, checks }) {
-  const check = checks.find((one) => one.status === 'critical');
-  const detail = [t('critical'), check && [' · ', data(check.name || check.id)]];
-  return { severity: SERVICE_FAILING, kind: t('Node'), href: href('services', { tab: 'nodes', prefix: name }), name, detail };
-}
+/** @param {Fact} problem @param {Child} detail */
+const ofJob = ({ name }, detail) => ({ area: t('Job'), target: href('job', { name }), detail });
 
-/** @param {Job} job @returns {Concern[]} */
-function ofJob({ job: name, last_result, previous_result, missed_count, runners }) {
-  const [tone, outcome] = last_result ? result(previous_result ?? last_result) : [];
-  const failure = runners?.length === 0 ? t('nobody runs it') : tone === 'bad' && outcome;
-  const detail = failure || (missed_count > 0 && t('missed: {count}', { count: count(missed_count) }));
-  return detail ? [{ severity: failure ? JOB_FAILED : WARNING, kind: t('Job'), href: href('job', { name }), name, detail }] : [];
-}
+/** @param {Fact} one */
+const ofExpiries = (one) => ({
+  area: t('Leases'),
+  target: href('events', { group: 'expired', after: one.after, before: one.before }),
+  title: t('{count} leases expired together', { count: count(one.count) }),
+  detail: one.name && data(one.name),
+});
 
-/** @param {Lease} lease @param {number} at @returns {Concern} */
-function ofLease(lease, at) {
-  const { id, holder } = lease;
-  return { severity: WARNING, kind: t('Late'), href: href('lease', { id }), name: holder ?? id, detail: leaseBar(lease, at) };
-}
-
-/** @param {Lock} lock @returns {Concern} */
-function ofLock({ name, waiting }) {
-  return {
-    severity: NOTICE,
-    kind: t('Queue'),
-    href: href('lock', { name }),
-    name,
+/** @type {Record<string, (problem: Fact, readAt: number) => Wording>} */
+const WORDINGS = {
+  no_leader: () => ({ ...ofCluster(t('Cluster')), title: t('no leader') }),
+  alarm: ({ name }) =>
+    ofCluster(
+      t('Alarm'),
+      name === 'NOSPACE' && t('The store is full, so writes and new locks fail. Delete keys and compact, or raise the quota.'),
+    ),
+  member_unreachable: () => ofCluster(t('Member'), t('unreachable')),
+  disk_hung: () => ofCluster(t('Member'), t('its disk hangs')),
+  store_nearly_full: (one) => ({ ...ofCluster(t('Store')), title: t('The store is {percent} % full.', { percent: one.used_percent }) }),
+  quorum_lost: (one) => ({ ...ofCluster(t('Cluster'), lasted(one)), title: t('quorum lost') }),
+  service_lost: (one) =>
+    ofService(
+      one,
+      one.remaining
+        ? t('lost {lost} of {all} instances', { lost: one.lost, all: one.lost + one.remaining })
+        : t('its last instance has failed'),
+    ),
+  service_down: ofHealth,
+  service_failing: ofHealth,
+  service_late: ofHealth,
+  service_in_maintenance: (one) => ofService(one, t('maintenance')),
+  service_warning: (one) => ofService(one, t('a check warns')),
+  node_failing: ({ name, check }) => ({
+    area: t('Node'),
+    target: href('services', { tab: 'nodes', prefix: name }),
+    detail: dotted(t('critical'), data(check)),
+  }),
+  job_failed: (one) => ofJob(one, result(one.result)[1]),
+  job_without_runner: (one) => ofJob(one, t('nobody runs it')),
+  job_hung: (one) => ofJob(one, t('a run hangs')),
+  job_missed: (one) => ofJob(one, t('missed: {count}', { count: count(one.count) })),
+  job_unreadable: (one) => ofJob(one, t('unreadable')),
+  set_unreadable: ({ name }) => ({ area: t('Set'), target: href('set', { name }), detail: t('unreadable') }),
+  mass_expiry: ofExpiries,
+  expiry_burst: ofExpiries,
+  lease_late: ({ lease }, readAt) => ({ area: t('Late'), target: href('lease', { id: lease.id }), detail: leaseBar(lease, readAt) }),
+  long_queue: ({ name, waiting }) => ({
+    area: t('Queue'),
+    target: href('lock', { name }),
     detail: t('{count} waiting', { count: count(waiting) }),
+  }),
+};
+
+/** One note for all areas with the same reason. @param {Fact[]} unchecked */
+function notes(unchecked) {
+  /** @type {Record<string, string>} */
+  const areas = {
+    cluster: t('Cluster'),
+    services: t('Services'),
+    nodes: t('Nodes'),
+    jobs: t('Jobs'),
+    config: t('Configuration'),
+    leases: t('Leases'),
+    locks: t('Locks'),
+    events: t('Events'),
   };
+  return [...new Set(unchecked.map(reason))].map((text) => {
+    const names = unchecked.filter((one) => reason(one) === text).map(({ area }) => areas[area]);
+    return h('p.note', {}, dotted(t('Not checked completely: {areas}', { areas: names.join(', ') }), wrapping(text)));
+  });
+}
+
+/** @param {Fact} unchecked */
+function reason({ kind, checked, error, text }) {
+  if (kind === 'denied') return t('You may not list these.');
+  if (kind === 'unsupported') return t('This needs Tenure. The cluster runs etcd, or an older version.');
+  if (kind === 'limited') return t('Only those that you may see were checked.');
+  if (kind === 'truncated') return t('Only the first {count} were checked.', { count: count(checked) });
+  return kind === 'gap' ? t('The timeline has a gap.') : lines(error ?? text);
 }

@@ -7,13 +7,14 @@ import { count, duration, size, t } from '../lib/i18n.js';
 import { may, members, summary } from '../lib/reads.js';
 import { ask, confirm } from '../ui/dialog.js';
 import { download } from '../ui/download.js';
-import { badge, button, data, facts, none, panel } from '../ui/parts.js';
+import { CLUSTER_KINDS, lasted, readEvents, recentEvents } from '../ui/events.js';
+import { badge, button, data, dotted, facts, none, panel, time } from '../ui/parts.js';
 import { loaded, table } from '../ui/table.js';
 
 /** @import { Cluster, Member } from '../lib/model.js' */
 
 /** @param {Member} member */
-export const memberName = ({ id, name }) => name || id;
+const memberName = ({ id, name }) => name || id;
 
 /** @returns {import('../ui/parts.js').Page} */
 export function cluster() {
@@ -38,6 +39,7 @@ function details({ cluster_id, leader, voters, voters_reached, formats_held, mem
   const status = leading?.status ?? members.find((member) => member.status)?.status;
   const quota = status && status.db_size_quota > 0 ? status.db_size_quota : null;
   const warning = summary().data?.quota_warning;
+  const outage = readEvents({ kind: 'quorum_lost', limit: 1 }).data?.entries[0];
   const action = (/** @type {Member} */ member) =>
     leading && member !== leading && member.status && !member.is_learner
       ? button(t('Make leader'), () => moveLeader(leading, member), { of: shown(memberName(member)) })
@@ -54,6 +56,7 @@ function details({ cluster_id, leader, voters, voters_reached, formats_held, mem
           t('Voters that answer'),
           badge(voters_reached === voters ? 'good' : voters_reached > voters / 2 ? 'warn' : 'bad', `${voters_reached} / ${voters}`),
         ],
+        [t('Last loss of the quorum'), outage && dotted(time(outage.at), lasted(outage))],
         [t('Revision'), status?.header.revision],
         [t('Term'), status?.header.raft_term],
         [t('Store'), status && `${size(status.db_size_in_use)}${quota ? ` / ${size(quota)}` : ''}`],
@@ -86,6 +89,7 @@ function details({ cluster_id, leader, voters, voters_reached, formats_held, mem
         ],
       ),
     ),
+    recentEvents(CLUSTER_KINDS),
   ];
 }
 

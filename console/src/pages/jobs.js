@@ -6,26 +6,19 @@ import { count, duration, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
 import { ROWS, keys } from '../lib/reads.js';
 import { href, path, url } from '../lib/url.js';
-import { badge, data, empty, facts, filter, link, none, panel, time } from '../ui/parts.js';
+import { badge, data, empty, facts, filter, link, none, panel, result, time } from '../ui/parts.js';
 import { list, table } from '../ui/table.js';
 
 /** @import { Live } from '../lib/live.js' */
-/** @import { Job, JobEntry, Outcome } from '../lib/model.js' */
+/** @import { Job, JobEntry } from '../lib/model.js' */
 /** @import { View } from '../lib/url.js' */
 /** @import { Page, Tone } from '../ui/parts.js' */
 
 /** The prefix of jobs and runs. A missed time changes no key. */
-export const JOBS = { ...keys('/cron'), every: 3000 };
+const JOBS = { ...keys('/cron'), every: 3000 };
 
 /** With the name of a real job, this command would replace its schedule. */
 const SAMPLE = "tenure cron run example --every '* * * * *' -- date";
-
-/** @param {Outcome} outcome @returns {[Tone, string]} */
-export function result({ kind, code }) {
-  if (kind === 'running') return ['info', t('running')];
-  if (kind === 'lost') return ['bad', t('lost contact')];
-  return code === 0 ? ['good', t('succeeded')] : ['bad', t('exit code {code}', { code: code ?? '' })];
-}
 
 /** @param {Job} job */
 const runners = ({ runners }) => (runners?.length === 0 ? badge('bad', t('nobody')) : (runners?.length ?? none()));

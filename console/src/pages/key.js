@@ -8,6 +8,7 @@ import { read } from '../lib/live.js';
 import { keys, may } from '../lib/reads.js';
 import { href, url } from '../lib/url.js';
 import { download } from '../ui/download.js';
+import { explainKey, keyStory } from '../ui/explanation.js';
 import { badge, button, empty, facts, leaseLink, link, panel, tabs } from '../ui/parts.js';
 import { revealButton } from '../ui/reveal.js';
 import { loaded } from '../ui/table.js';
@@ -26,14 +27,19 @@ export function key(view) {
   const [key, revision] = [view.bytes('key'), view.text('revision')];
   const live = readKey(key, revision);
   const found = live.data;
+  const isMissing = !revision && live.error?.status === 404;
   const current = revision && h('a', { href: view.with({ revision: null }) }, t('Current version'));
   return {
     title: shown(key),
     above: [t('Keys'), href('keys')],
     status: revision && [badge('warn', t('earlier version')), current],
     actions: found && actions(found, Boolean(revision)),
-    command: `tenure get ${revision && `--rev ${quoted(revision)} `}${operand(key)}`,
-    body: found ? [details(found, view), content(found, view)] : panel(null, absence(live)),
+    command: isMissing
+      ? `tenure explain --as-key ${operand(key)}`
+      : `tenure get ${revision && `--rev ${quoted(revision)} `}${operand(key)}`,
+    body: found
+      ? [details(found, view), content(found, view)]
+      : [panel(null, absence(live)), isMissing && panel(t('What happened to this key'), loaded(explainKey(key), keyStory))],
   };
 }
 

@@ -2,13 +2,14 @@
 
 import { quoted, shown } from '../lib/bytes.js';
 import { h } from '../lib/dom.js';
-import { event, sentence, unknown } from '../lib/explain.js';
+import { sentence } from '../lib/explain.js';
 import { count, duration, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
 import { LEASES, ROWS, isEtcd, may } from '../lib/reads.js';
 import { href, path, url } from '../lib/url.js';
-import { leaseBar, leaseBars, leaseState, resources, revoke, ttlMs } from '../ui/leases.js';
-import { button, data, empty, facts, leaseLink, link, panel, time, wrapping } from '../ui/parts.js';
+import { timeline } from '../ui/explanation.js';
+import { holderOrKey, leaseBar, leaseBars, leaseState, resources, revoke, ttlMs } from '../ui/leases.js';
+import { button, data, empty, facts, leaseLink, link, panel, wrapping } from '../ui/parts.js';
 import { list, loaded, table } from '../ui/table.js';
 
 /** @import { Live } from '../lib/live.js' */
@@ -54,7 +55,7 @@ function details(lease, at, view) {
           : t('Holders, trees and the causes of ends need Tenure. This cluster runs etcd.'),
       ),
       facts([
-        [t('Holder'), lease.holder && data(lease.holder)],
+        [t('Holder'), holderOrKey(lease)],
         [t('Resource'), (lease.claims || lease.cache_prefix || lease.broken) && resources(lease)],
         [t('Time left'), !lease.end && leaseBar(lease, at)],
         [t('TTL'), optional(ttlMs(lease))],
@@ -77,21 +78,13 @@ function details(lease, at, view) {
           h(
             'ul.rows',
             {},
-            keys.map((key) => h('li.mono', {}, lease.end ? data(key) : link('key', { key }, key))),
+            keys.map((key) => h('li.mono', {}, link('key', { key }, key))),
           ),
         key_count > keys.length && h('p.pager', {}, t('Keys that are not shown: {count}', { count: count(key_count - keys.length) })),
       ),
     ),
     lease.state && tree(lease, view),
   ];
-}
-
-/** @param {Explanation} explanation */
-function timeline(explanation) {
-  const moments = explanation.timeline.map((moment) =>
-    h(moment.kind === 'ended' ? 'li.marked' : 'li', {}, time(moment.at), h('span', {}, wrapping(event(moment, explanation)))),
-  );
-  return [h('ol.timeline', {}, moments), unknown(explanation).map((what) => h('p.note', {}, t('Unknown: {what}', { what })))];
 }
 
 /** The leases below this one, each after its parent. @param {Lease} root @param {View} view */
@@ -116,7 +109,7 @@ function tree(root, view) {
           ({ lease, depth }) => [h('span.branch', { 'aria-hidden': 'true' }, `${'  '.repeat(Math.min(depth, 8))}└ `), leaseLink(lease.id)],
           'tight',
         ],
-        [t('Holder'), ({ lease }) => data(lease.holder)],
+        [t('Holder'), ({ lease }) => holderOrKey(lease)],
         [t('State'), ({ lease }) => leaseState(lease), 'tight'],
         bar !== null && [t('Time left'), ({ lease }) => bar(lease), 'timer'],
       ]),

@@ -38,7 +38,6 @@ export function leases(view) {
   /** @type {[string, import('../lib/dom.js').Child][]} */
   const choices = [
     ['', label(t('Live'), counts ? counts.active + counts.pending + counts.late : undefined)],
-    ['pending', label(t('Pending'), counts?.pending)],
     ['waiting', label(t('Waiting for a lock'), counts?.waiting)],
     ['late', label(t('Late'), counts?.late)],
     ['ended', t('Ended')],
@@ -47,13 +46,12 @@ export function leases(view) {
   /** @type {Record<string, string>} */
   const fillings = {
     '': 'tenure lease grant 30s --holder worker-1',
-    pending: 'for i in 1 2; do tenure lease grant 30s --on locks/demo; done',
     waiting: 'for i in 1 2; do tenure lock run locks/demo -- sleep 30 & done',
     late: 'tenure lease grant 1s --grace 1m',
   };
   const ifEmpty = empty(
     holder ? t('No lease matches.') : t('There are no such leases.'),
-    holder ? '' : (fillings[state] ?? 'tenure lease grant 2s'),
+    holder ? '' : isEnded ? 'tenure lease grant 2s' : fillings[state],
   );
   const flags = isSwitch ? ` --${state}` : state && ` --state ${quoted(state)}`;
   return {

@@ -8,7 +8,7 @@ import { read } from '../lib/live.js';
 import { ROWS, SCAN, isEtcd, keys, may } from '../lib/reads.js';
 import { href, url } from '../lib/url.js';
 import { confirm } from '../ui/dialog.js';
-import { cause, leaseBars } from '../ui/leases.js';
+import { cause, holderOrKey, leaseBars, leaseName } from '../ui/leases.js';
 import { badge, button, data, empty, filter, leaseLink, link, none, panel, time } from '../ui/parts.js';
 import { list, table } from '../ui/table.js';
 
@@ -18,7 +18,7 @@ import { list, table } from '../ui/table.js';
 /** @import { View } from '../lib/url.js' */
 /** @import { Page } from '../ui/parts.js' */
 
-/** @param {Text} name @param {string} holder @param {number} token The agent refuses if another holder has the lock by then. */
+/** @param {Text} name @param {Text} holder @param {number} token The agent refuses if another holder has the lock by then. */
 function breakLock(name, holder, token) {
   const title = t('Break {name}?', { name: shown(name) });
   const text = t('{holder} (token {token}) loses the lock, and the next in the queue gets it.', { holder: shown(holder), token });
@@ -98,7 +98,7 @@ export function lock(view) {
 function queueTable(name, leases, at, history) {
   const claim = (/** @type {Lease} */ lease) => lease.claims?.find((one) => shown(one.resource) === shown(name)) ?? { token: 0, ahead: 0 };
   const action = (/** @type {Lease} */ lease) =>
-    !claim(lease).ahead && button(t('Break'), () => breakLock(name, lease.holder ?? lease.id, claim(lease).token), { kind: 'danger' });
+    !claim(lease).ahead && button(t('Break'), () => breakLock(name, leaseName(lease), claim(lease).token), { kind: 'danger' });
   const held = (/** @type {Lease} */ lease) => {
     const turn = history.find((one) => one.token === claim(lease).token);
     if (turn?.from) return heldFor(turn.from);
@@ -110,7 +110,7 @@ function queueTable(name, leases, at, history) {
   };
   return table(leases, (lease) => [lease.id, claim(lease).token], [
     [t('Place'), (lease) => (claim(lease).ahead ? (claim(lease).ahead ?? 0) + 1 : badge('good', t('holds'))), 'tight'],
-    [t('Holder'), (lease) => data(lease.holder)],
+    [t('Holder'), holderOrKey],
     [t('Held for'), held, 'number.tight'],
     [t('Lease'), (lease) => leaseLink(lease.id), 'tight'],
     [t('Time left'), leaseBars(leases, at), 'timer'],

@@ -6,8 +6,9 @@ import { read } from '../lib/live.js';
 import { LEASES, SCAN, isEtcd, members, summary } from '../lib/reads.js';
 import { href } from '../lib/url.js';
 import { chart } from '../ui/chart.js';
-import { resources } from '../ui/leases.js';
-import { data, empty, leaseLink, link, panel, time } from '../ui/parts.js';
+import { recentEvents } from '../ui/events.js';
+import { leaseName, resources } from '../ui/leases.js';
+import { data, empty, link, panel, time } from '../ui/parts.js';
 import { loaded, table } from '../ui/table.js';
 import { attention } from './attention.js';
 
@@ -20,7 +21,10 @@ const EXPIRED = 6;
 
 /** @param {import('../lib/url.js').View} view @returns {import('../ui/parts.js').Page} */
 export function overview(view) {
-  const charts = [!isEtcd() && [chart('grants', t('Grants')), chart('expiries', t('Expiries'))], chart('writes', t('Writes'))];
+  const charts = [
+    !isEtcd() && [chart('grants', t('Grants')), chart('renewals', t('Renewals')), chart('expiries', t('Expiries'))],
+    chart('writes', t('Writes')),
+  ];
   return {
     title: t('Overview'),
     command: 'tenure status',
@@ -31,6 +35,7 @@ export function overview(view) {
         ? h('p.note', {}, t('Locks, late leases, grants and expiries need Tenure. This cluster runs etcd.'))
         : panel(t('Recently expired'), expired()),
       h('div.charts', {}, charts),
+      recentEvents(),
     ],
   };
 }
@@ -78,8 +83,8 @@ function expired() {
     if (newest.length === 0) return empty(t('No lease has expired yet.'), 'tenure lease grant 2s --holder worker-1');
     return [
       table(rows, (lease) => [lease.id, lease.end?.at], [
-        [t('Holder'), (lease) => (lease.holder ? link('lease', { id: lease.id }, lease.holder) : leaseLink(lease.id))],
-        [t('Resource'), (lease) => (lease.claims ? resources(lease) : data(lease.keys?.[0]))],
+        [t('Holder'), (lease) => link('lease', { id: lease.id }, leaseName(lease))],
+        [t('Resource'), (lease) => (lease.claims ? resources(lease) : data(lease.holder && lease.keys?.[0]))],
         [t('Ended at'), (lease) => time(lease.end?.at), 'number.tight'],
       ]),
       h('p.pager', {}, h('a', { href: href('leases', { state: 'expired' }) }, t('Show all'))),

@@ -6,6 +6,7 @@ import { count, t } from '../lib/i18n.js';
 import { read } from '../lib/live.js';
 import { LEASES, SCAN, isLimited, keys, may } from '../lib/reads.js';
 import { href, url } from '../lib/url.js';
+import { explainKey, keyStory } from '../ui/explanation.js';
 import { endpoint } from '../ui/instances.js';
 import { endedTable, liveTable } from '../ui/leases.js';
 import { data, empty, link, panel, stateBadge, why } from '../ui/parts.js';
@@ -42,8 +43,14 @@ const SEARCHED_NAMESPACES_MAX = 10;
 export function search(view) {
   const text = view.text('q').trim();
   if (!text) return { title: t('Search'), command: '', body: panel(null, empty(t('Search names or IDs'))) };
-  const isId = /^[0-9a-f]{16}$/i.test(text);
-  const sections = view.text('only') ? names(view, text) : [...leases(text, isId), ...names(view, text), ...prefixes(text)];
+  const isId = /^(?!0+$)[0-9a-f]{1,16}$/i.test(text);
+  const sections = view.text('only')
+    ? names(view, text)
+    : [
+        ...(isId ? [...leases(text, true), keySection(text)] : [keySection(text), ...leases(text, false)]),
+        ...names(view, text),
+        ...prefixes(text),
+      ];
   const [found, gaps] = [sections.filter((one) => one.rows), sections.filter((one) => one.gap)];
   const nothing = gaps.length > 0 ? t('Nothing was found in the rest.') : t('No name contains this text.');
   const reasons = [...new Set(gaps.map(({ gap }) => gap))].map((gap) => {
@@ -53,12 +60,19 @@ export function search(view) {
   return {
     title: t('Search: {text}', { text: shown(text) }),
     above: view.text('only') ? [t('All results'), view.with({ only: null })] : undefined,
-    command: isId ? `tenure lease get ${text}` : `tenure get --keys-only --prefix ${operand(text)}`,
+    command: isId && text.length === 16 ? `tenure lease get ${text}` : `tenure get --keys-only --prefix ${operand(text)}`,
     body: [
       found.map(({ title, rows, more }) => h('div', { 'data-key': title }, panel(title, rows, more && h('p.pager', {}, more)))),
       gaps.length > 0 && panel(t('Not searched completely'), h('ul.rows', {}, reasons)),
       sections.every((one) => one.isDone) ? found.length === 0 && panel(null, empty(nothing)) : panel(null, empty(t('Loading…'))),
-      h('p.note', {}, t('Keys and users are found by their exact beginning, and lease IDs only whole. Values are not searched.')),
+      h(
+        'p.note',
+        {},
+        t(
+          'Keys and users are found by their exact beginning, and lease IDs only whole. Values are searched only in items, unless they are masked.',
+        ),
+      ),
+      h('p.note', {}, h('a', { href: href('key', { key: text }) }, t('Open this text as a key'))),
       consulLocksNote(),
     ],
   };
@@ -76,6 +90,18 @@ function ofList(title, all, live, draw) {
     rows: rows.length > 0 && draw(rows, live.at),
     more: hasMore && h('a', { href: all }, t('Show all')),
     gap: failure(live) ?? (hasMore && rows.length === 0 && t('Only the first ones were searched.')),
+  };
+}
+
+/** Most texts are not keys, so one that the user may not read is no gap. @param {string} key @returns {Section} */
+function keySection(key) {
+  const { data, error } = explainKey(key);
+  return {
+    title: t('What happened to this key'),
+    isDone: Boolean(data ?? error),
+    rows: data && data.kind !== 'unknown' && keyStory(data),
+    more: h('a', { href: href('key', { key }) }, t('All details')),
+    gap: error && error.status !== 403 && why(error),
   };
 }
 
@@ -184,10 +210,11 @@ function instanceTable(rows) {
   ]);
 }
 
-/** @param {{set: string, item: string}[]} rows */
+/** @param {{set: string, item: string, value?: string}[]} rows */
 function itemTable(rows) {
   return table(rows, (row) => row, [
     [t('Item'), ({ set, item }) => link('set', { name: set, item }, item)],
     [t('Set'), ({ set }) => data(set)],
+    rows.some((row) => row.value) && [t('Value'), ({ value }) => data(value), 'mono'],
   ]);
 }

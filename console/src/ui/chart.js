@@ -5,7 +5,7 @@ import { count, t } from '../lib/i18n.js';
 
 /** @import { Live } from '../lib/live.js' */
 /** @import { Summary } from '../lib/model.js' */
-/** @typedef {'grants' | 'expiries' | 'writes'} Series */
+/** @typedef {'grants' | 'renewals' | 'expiries' | 'writes'} Series */
 
 const SPAN_MS = 120_000;
 
@@ -25,7 +25,7 @@ let samples = [];
 export function sample({ data, at }) {
   if (!data || samples.at(-1)?.at === at) return;
   const { member_id: member, revision: writes, totals } = data;
-  samples.push({ at, member, writes, grants: totals?.granted ?? 0, expiries: totals?.expired ?? 0 });
+  samples.push({ at, member, writes, grants: totals?.granted ?? 0, renewals: totals?.renewed ?? NaN, expiries: totals?.expired ?? 0 });
   samples = samples.filter((one) => one.at > at - SPAN_MS - 5000);
 }
 

@@ -5,6 +5,7 @@ import { toBytes } from '../lib/bytes.js';
 import { h, patch } from '../lib/dom.js';
 import { t } from '../lib/i18n.js';
 import { refresh } from '../lib/live.js';
+import { releaseLists } from '../lib/steady.js';
 import { button, toast, why, wrapping } from './parts.js';
 
 /** @import { Attributes, Child } from '../lib/dom.js' */
@@ -44,6 +45,7 @@ export function ask(title, first, { isWide = false, isReadOnly = false, shared }
       const result = await work();
       if (typeof result === 'string') {
         dialog.close();
+        releaseLists();
         toast(result);
       } else step = result;
     } catch (error) {

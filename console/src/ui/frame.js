@@ -19,6 +19,7 @@ const STALE_AFTER_MS = 3500;
 /** The pages of each section, its name, and the path of its icon. @returns {[string[], string, string][]} */
 const sections = () => [
   [[''], t('Overview'), 'M3 10h3l2.5-6 3 12L14 10h3'],
+  [['events'], t('Events'), 'M4 5h.1M8 5h9M4 10h.1M8 10h9M4 15h.1M8 15h9'],
   [['leases', 'lease'], t('Leases'), 'M10 3a7 7 0 1 0 0 14a7 7 0 0 0 0-14M10 6v4l2.5 2'],
   [['locks', 'lock'], t('Locks'), 'M5 9h10v8H5zM7 9V6a3 3 0 0 1 6 0v3'],
   [['services', 'service'], t('Services'), 'M3 4h14v5H3zM3 11h14v5H3zM6 6.5h.1M6 13.5h.1'],
@@ -118,6 +119,7 @@ export function frame(view, page, redraw) {
           !outage && wrapping(stale.why),
         ),
       h('div.view', { 'data-key': `view ${view.page}` }, heading(page), page.body, page.command && footer(page.command)),
+      h('p.frozen-note', { 'data-key': 'frozen' }, t('The order is frozen while the pointer or the focus is in this list.')),
     ),
   ];
 }

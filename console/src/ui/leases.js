@@ -16,6 +16,18 @@ import { table } from './table.js';
 /** @param {Lease} lease */
 export const ttlMs = (lease) => lease.ttl_ms ?? lease.ttl * 1000;
 
+/** Older servers send no `first_key`. @param {Lease} lease */
+const firstKey = ({ first_key, keys }) => first_key ?? keys?.[0];
+
+/** @param {Lease} lease */
+export const leaseName = (lease) => lease.holder || firstKey(lease) || lease.id;
+
+/** The clients of etcd name no holder, so a key stands for them. @param {Lease} lease */
+export function holderOrKey(lease) {
+  const key = !lease.holder && firstKey(lease);
+  return key ? [data(key), ' ', h('span.muted.whole', {}, t('(key)'))] : data(lease.holder);
+}
+
 /** @param {Lease} lease @param {number} at When it arrived. */
 export function leaseBar(lease, at) {
   const { state, grace_ms = 0, late_ms = 0 } = lease;
@@ -69,11 +81,15 @@ export function cause({ cause, reason, revoked_by, released }) {
 }
 
 /** @param {Lease} lease */
-export function revoke({ id, holder }) {
+export function revoke(lease) {
+  const { id, holder } = lease;
+  const key = firstKey(lease);
   const title = t('Revoke lease {id}?', { id });
   const text = holder
     ? t('{holder} loses it at once. Its keys and children are deleted.', { holder: shown(holder) })
-    : t('Its keys and children are deleted at once.');
+    : key
+      ? t('Its keys and children are deleted at once. Its first key is {key}.', { key: shown(key) })
+      : t('Its keys and children are deleted at once.');
   // etcd keeps no reason.
   const words = { title, text, verb: t('Revoke'), done: t('The lease was revoked.'), hasReason: !isEtcd() };
   confirm(words, (reason) => send('DELETE', `leases/${id}`, { json: { reason } }));
@@ -83,7 +99,7 @@ export function revoke({ id, holder }) {
 export function liveTable(leases, at) {
   const hasDetails = !isEtcd();
   return table(leases, (lease) => lease.id, [
-    hasDetails && [t('Holder'), (lease) => data(lease.holder)],
+    [t('Holder'), holderOrKey],
     hasDetails && [t('Resource'), resources],
     [t('Lease'), (lease) => leaseLink(lease.id), 'tight'],
     hasDetails && [t('State'), leaseState, 'tight'],
@@ -97,7 +113,7 @@ export function liveTable(leases, at) {
 /** @param {Lease[]} leases */
 export function endedTable(leases) {
   return table(leases, (lease) => [lease.id, lease.end?.at], [
-    [t('Holder'), (lease) => data(lease.holder)],
+    [t('Holder'), holderOrKey],
     [t('Resource'), resources],
     [t('Lease'), (lease) => leaseLink(lease.id), 'tight'],
     [t('State'), leaseState, 'tight'],

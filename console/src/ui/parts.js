@@ -46,6 +46,9 @@ export const link = (page, parameters, text) => h('a', { href: href(page, parame
 /** @param {string | null | undefined} id */
 export const leaseLink = (id) => (id ? h('a.mono', { href: href('lease', { id }) }, id) : none());
 
+/** The parts that are known, with dots between them. @param {...Child} parts @returns {Child} */
+export const dotted = (...parts) => parts.filter(Boolean).map((part, place) => [place > 0 && ' · ', part]);
+
 /** @param {Tone} tone @param {string} text */
 export const badge = (tone, text) => h(`span.badge.${tone}`, {}, text);
 
@@ -65,6 +68,15 @@ export function stateBadge(state) {
     maintenance: ['info', t('maintenance')],
   };
   return badge(...(states[state] ?? ['plain', state]));
+}
+
+/** How a run of a job ended. @param {import('../lib/model.js').Outcome} outcome @returns {[Tone, string]} */
+export function result({ kind, code }) {
+  if (kind === 'running') return ['info', t('running')];
+  if (kind === 'lost') return ['bad', t('lost contact')];
+  if (kind === 'timed_out') return ['bad', t('timed out')];
+  if (kind === 'skipped') return ['plain', t('skipped')];
+  return code === 0 ? ['good', t('succeeded')] : ['bad', t('exit code {code}', { code: code ?? '' })];
 }
 
 /** @param {string | number | null | undefined} when A date, or milliseconds since 1970. */
@@ -116,12 +128,15 @@ export function tabs(view, name, choices, label) {
   return h('nav.tabs', { 'aria-label': label }, choices.map(tab));
 }
 
-/** A field whose text becomes a parameter of the view. @param {View} view @param {string} name @param {string} label */
-export function filter(view, name, label) {
+/**
+ * A field whose text becomes a parameter of the view.
+ * @param {View} view @param {string} name @param {string} label @param {(text: string) => string} [convert]
+ */
+export function filter(view, name, label, convert = String) {
   const onsubmit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
-    location.hash = view.with({ [name]: String(form.get(name)) });
+    location.hash = view.with({ [name]: convert(String(form.get(name))) });
   };
   const attributes = { type: 'search', name, value: view.text(name), placeholder: label, 'aria-label': label };
   return h('form.filter', { onsubmit }, h('input', { ...attributes, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' }));

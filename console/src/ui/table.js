@@ -41,10 +41,12 @@ const tooWideAt = new WeakMap();
 /** Shows rows as cards if their columns do not fit side by side. Call it after each drawing. */
 export function fitTables() {
   const tables = [...document.querySelectorAll('table')];
+  // On a phone, `innerWidth` grows with content that is too wide.
+  const width = document.documentElement.clientWidth;
   // They stay cards while the width is the same, because measuring them again would make a scrolled page jump.
-  const apply = () => tables.forEach((one) => one.classList.toggle('cards', tooWideAt.get(one) === innerWidth));
+  const apply = () => tables.forEach((one) => one.classList.toggle('cards', tooWideAt.get(one) === width));
   apply();
-  tables.filter((one) => one.offsetWidth > (one.parentElement?.clientWidth ?? 0) + 1).forEach((one) => tooWideAt.set(one, innerWidth));
+  tables.filter((one) => one.offsetWidth > (one.parentElement?.clientWidth ?? 0) + 1).forEach((one) => tooWideAt.set(one, width));
   apply();
 }
 
@@ -72,8 +74,8 @@ export function list(live, view, ifEmpty, draw) {
   });
 }
 
-/** @param {View} view @param {string | null} next */
-function pager(view, next) {
+/** @param {View} view @param {string | null} [next] */
+export function pager(view, next) {
   const [here, there] = [view.with({ page: view.text('page') }), view.with({ page: next })];
   const previous = previousPages.get(here);
   const links = [

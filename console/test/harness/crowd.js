@@ -63,6 +63,7 @@ export async function crowd(cluster, agent) {
   return [
     ['?all=1', `${TEAM}-9`],
     ['search?q=RECONCIL', 'ledger_2026'],
+    ['events?group=revoked', 'Frankfurt'],
     ['search?q=spring', 'datasource'],
     ['search?q=zel', 'zelda'],
     ['leases?state=waiting', 'ledger_2026'],

@@ -2,6 +2,9 @@
 
 export const SCREENS = { laptop: { width: 1280, height: 800 }, tablet: { width: 900, height: 1000 }, phone: { width: 360, height: 740 } };
 
+/** The options of a browser on a phone. Unlike a narrow window, it zooms out if the content is too wide. */
+export const PHONE = { viewport: SCREENS.phone, isMobile: true, hasTouch: true, deviceScaleFactor: 3 };
+
 /** Runs in the browser, and measures where each piece of text is drawn. */
 function flaws() {
   const root = document.querySelector('dialog') ?? document.getElementById('app');

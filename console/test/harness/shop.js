@@ -25,15 +25,19 @@ export async function fill(cluster) {
   await cluster.json('config', 'set', 'shop', 'banner', LONG);
   await cluster.json('config', 'set', 'shop', 'banner', 'sale', '--for', '1h');
   await cluster.json('service', 'maintenance', 'web', `web-${LONG}`, '--reason', 'new disk');
+  await cluster.json('put', `gone/${LONG}`, 'x', '--ttl', '1s');
   const runner = cluster.spawn('cron', 'run', 'report', '--every', '* * * * * *', '--', 'false');
   await until('a run', async () => (await cluster.json('cron', 'ls'))[0].last_result.code === 1);
   await runner.stop('SIGTERM');
   await until('an expiry', () => cluster.ended(expired.id));
+  await until('a vanished key', async () => !(await cluster.value(`gone/${LONG}`)));
 
   /** Each view, with a text that it shows once its data has arrived. */
   const pages = [
     ['', 'nobody runs it'],
     ['search?q=w', 'web-1'],
+    ['events', 'report'],
+    [`key?key=gone/${LONG}`, 'Removed at'],
     ['leases', 'waiter'],
     ['leases?state=ended', 'crashed'],
     [`lease?id=${holder}`, 'Children'],
@@ -48,7 +52,7 @@ export async function fill(cluster) {
     ['job?name=report', 'exit code 1'],
     ['sessions', 'alice'],
     ['sessions?namespace=payroll', 'alice'],
-    ['sessions?user=alice', 'Idle timeout'],
+    ['sessions?user=alice', 'cart'],
     ['keys?prefix=shop/', 'motto'],
     ['key?key=shop/motto', 'Created at revision'],
     [`key?key=shop/${LONG}`, '00 ff'],

@@ -31,6 +31,7 @@ export const FRAME = {
   'This needs Tenure. The cluster runs etcd, or an older version.': '此功能需要 Tenure。当前集群运行的是 etcd 或较旧的版本。',
   'Somebody has changed this since you opened it. Nothing was saved.': '内容在你打开后已被他人修改，本次修改未保存。',
   'Loading…': '加载中…',
+  'The order is frozen while the pointer or the focus is in this list.': '指针或焦点位于此列表时，各行的顺序保持不变。',
   Pages: '分页',
   'First page': '第一页',
   'Next page': '下一页',
@@ -74,7 +75,6 @@ export const FRAME = {
   'only with its secret': '必须提供其密钥',
   'released by its holder': '被持有者释放',
   Live: '存活',
-  Pending: '等待中',
   Late: '宽限期中',
   Expired: '已过期',
   Ended: '已结束',
@@ -104,6 +104,8 @@ export const FRAME = {
   'Revoke lease {id}?': '撤销租约 {id}？',
   '{holder} loses it at once. Its keys and children are deleted.': '{holder} 将立即失去此租约，其键和子租约会被删除。',
   'Its keys and children are deleted at once.': '其键和子租约会被立即删除。',
+  'Its keys and children are deleted at once. Its first key is {key}.': '其键和子租约会被立即删除。它的第一个键是 {key}。',
+  '(key)': '（键）',
   'The lease was revoked.': '租约已撤销。',
   'Holder begins with…': '持有者前缀…',
   'No lease matches.': '没有匹配的租约。',
@@ -166,10 +168,9 @@ export const FRAME = {
   'held for {time}': '持有 {time}',
   broken: '被强制释放',
   'All is well. Nothing needs attention.': '一切正常，没有需要关注的问题。',
-  'This list may be incomplete. These cannot be read now: {kinds}.': '此列表可能不完整。当前无法读取：{kinds}。',
-  'Only the leases and locks that you may see were checked.': '只检查了你有权查看的租约和锁。',
+  'Only those that you may see were checked.': '只检查了你有权查看的部分。',
   'Consul’s locks are listed only with their sessions.': 'Consul 的锁只在其会话中列出。',
-  'Only the first {count} jobs were checked.': '只检查了前 {count} 个任务。',
+  'Only the first {count} were checked.': '只检查了前 {count} 项。',
   '{count} more': '另有 {count} 项',
   'over {count} more': '另有超过 {count} 项',
   'The store is full, so writes and new locks fail. Delete keys and compact, or raise the quota.':
@@ -208,6 +209,6 @@ export const FRAME = {
   'Only the first ones were searched.': '只搜索了开头的一部分。',
   'Only those that you may see were searched.': '只搜索了你有权查看的部分。',
   'There are too many. Those after {name} were not searched.': '数量过多，{name} 之后的部分未搜索。',
-  'Keys and users are found by their exact beginning, and lease IDs only whole. Values are not searched.':
-    '键和用户按前缀匹配（区分大小写），租约 ID 需完整输入。不搜索值。',
+  'Keys and users are found by their exact beginning, and lease IDs only whole. Values are searched only in items, unless they are masked.':
+    '键和用户按前缀匹配（区分大小写），租约 ID 需完整输入。值的搜索仅限配置项，且不含敏感值。',
 };

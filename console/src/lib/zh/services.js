@@ -35,6 +35,8 @@ export const SERVICES = {
   Took: '耗时',
   running: '执行中',
   'lost contact': '失联',
+  'timed out': '超时',
+  skipped: '已跳过',
   succeeded: '成功',
   'exit code {code}': '退出码 {code}',
   nobody: '无',
