@@ -261,13 +261,12 @@ async fn a_break_needs_write_permission_and_is_hidden_with_its_claim() {
 
 #[tokio::test]
 async fn the_first_key_needs_read_permission_and_stands_in_for_a_hidden_holder() {
-    let (served, root, _) = root_and_ann().await;
-    let bob = User::log_in(&served, "bob").await;
-    for (id, key, expected) in [(1, "a", ""), (2, "c", "c")] {
+    let (_served, root, ann) = root_and_ann().await;
+    for (id, key, expected) in [(1, "0", ""), (2, "a", "a")] {
         root.grant(lease(id), &[key, "secret"]).await;
         for ended in [false, true] {
             let request = ListRequest { ids: vec![id], ended, ..ListRequest::default() };
-            assert_eq!(bob.list(request.clone()).await[0].first_key, expected);
+            assert_eq!(ann.list(request.clone()).await[0].first_key, expected);
             assert_eq!(root.list(request).await[0].first_key, "");
             root.revoke(id).await;
         }
