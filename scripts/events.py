@@ -47,7 +47,7 @@ def measure_commands(server, ended, seconds):
     print(f"With {ended:,} ended leases, in ms:\n")
     print("| command | median | slowest | renewals meanwhile: median | p99 | slowest |\n|---|---:|---:|---:|---:|---:|")
     baseline = "get -p workers/"
-    commands = ["explain workers/0", f"explain --as-key workers/{ended - 1}", "explain no/such/key"]
+    commands = ["explain workers/0", f"explain workers/{ended - 1}", "explain no/such/key"]
     commands += ["events", "events --ungrouped", "events --name nobody"]
     (lease,) = server.grant("alive/", [0], ttl_ms=60_000)
     is_met = True

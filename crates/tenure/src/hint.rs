@@ -17,9 +17,14 @@ pub fn print_with(error: &anyhow::Error, hint: &str) -> anyhow::Error {
 
 /// The command that explains this key.
 pub fn explain_command(key: &[u8]) -> String {
-    let flag = if String::from_utf8_lossy(key).parse::<LeaseId>().is_ok() { "--as-key " } else { "" };
+    let flag = if bare_lease_id(key).is_some() { "--as-key " } else { "" };
     let separator = if key.starts_with(b"-") { "-- " } else { "" };
     format!("tenure explain {flag}{separator}{}", print::quoted(key))
+}
+
+/// The lease that `tenure explain` takes an argument for. Other commands also accept the key of a claim, but `orders/10042` looks like one.
+pub fn bare_lease_id(name: &[u8]) -> Option<LeaseId> {
+    str::from_utf8(name).ok().filter(|name| !name.contains('/'))?.parse().ok()
 }
 
 /// Prints a warning of a command that continues, with the hint about permissions if one is missing.

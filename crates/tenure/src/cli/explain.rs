@@ -11,14 +11,14 @@ use super::lease::resource;
 /// For a key that is gone, it says when its lease expired or was revoked, and why, or that a client deleted the key. Lines that begin with
 /// "Unknown" say what the cluster no longer knows. If there is no record of the key or lease, the exit code is 3.
 ///
-/// An argument that parses as a lease ID is one, such as 42, cafe or orders/10042. For a key with such a name, add --as-key.
+/// An argument that parses as a lease ID is one, such as 42 or cafe. For a key with such a name, add --as-key.
 ///
 /// With -o json, `kind` is exists, expired, revoked, deleted, lock_broken or unknown for a key. -o name prints the ID of its lease.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   tenure explain workers/a
-  tenure explain --as-key orders/10042
+  tenure explain --as-key 10042
   tenure explain 2d8257079fa1bc0c")]
 pub struct Explain {
     /// A key, or the ID of a lease

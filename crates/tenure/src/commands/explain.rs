@@ -18,8 +18,8 @@ use crate::{
 
 pub async fn explain(client: &Client, args: cli::Explain, out: &mut Out) -> Result<()> {
     let name = Bytes::from(bytes(args.name));
-    match String::from_utf8_lossy(&name).parse() {
-        Ok(id) if !args.as_key => lease(client, id, &name, out).await,
+    match hint::bare_lease_id(&name) {
+        Some(id) if !args.as_key => lease(client, id, &name, out).await,
         _ => key(client, &name, out).await,
     }
 }

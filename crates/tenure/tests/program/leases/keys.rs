@@ -29,12 +29,14 @@ fn a_missing_key_leads_to_its_lease() {
 #[test]
 fn a_key_that_looks_like_an_id_needs_a_flag() {
     let server = Server::start();
-    let key = "k/10042";
-    server.done(&["put", key, "v"]);
-    for command in [&["explain", key][..], &["lease", "explain", key]] {
-        let (code, why) = server.fails(command);
-        assert!(code == 3 && why.contains("`tenure explain --as-key k/10042`"), "{why}");
-        assert_eq!(server.json(&[command, &["--as-key"]].concat())["kind"], "exists");
+    let (code, why) = server.fails(&["explain", "10042"]);
+    assert!(code == 3 && why.contains("`tenure explain --as-key 10042`"), "{why}");
+
+    server.done(&["put", "k/10042", "v"]);
+    let (code, why) = server.fails(&["lease", "explain", "k/10042"]);
+    assert!(code == 3 && why.contains("`tenure explain k/10042`"), "{why}");
+    for command in [&["explain"][..], &["explain", "--as-key"], &["lease", "explain", "--as-key"]] {
+        assert_eq!(server.json(&[command, &["k/10042"]].concat())["kind"], "exists");
     }
 }
 
