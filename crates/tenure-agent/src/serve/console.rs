@@ -64,10 +64,15 @@ pub(super) async fn file(call: Call) -> Result<Response> {
 }
 
 fn served(name: &str) -> Option<Served> {
-    let source = |name: &str| String::from_utf8(Files::get(name)?.data.into_owned()).ok();
-    let bytes = Bytes::from(if name == MAIN { bundle::bundle(MAIN, &source) } else { source(name)? });
+    let bytes = Bytes::from(if name == MAIN { bundle::bundle(MAIN, &asset) } else { asset(name)? });
     let tag = format!("\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(&bytes)));
     Some(Served { kind: kind(name)?, bytes, tag: HeaderValue::try_from(tag).expect("it is base64") })
+}
+
+/// The text of a file as browsers get it.
+fn asset(name: &str) -> Option<String> {
+    let text = String::from_utf8(Files::get(name)?.data.into_owned()).ok()?;
+    Some(if kind(name) == kind(MAIN) { bundle::without_comment_lines(&text) } else { text })
 }
 
 fn kind(name: &str) -> Option<&'static str> {
@@ -96,8 +101,8 @@ mod tests {
     }
 
     #[test]
-    fn all_files_have_a_type_and_less_than_300_kib_together() {
-        let size = |name: Cow<str>| Files::get(&name).zip(kind(&name)).expect(&name).0.data.len();
+    fn all_assets_have_a_type_and_less_than_300_kib_together() {
+        let size = |name: Cow<str>| asset(&name).zip(kind(&name)).expect(&name).0.len();
         let bytes: usize = Files::iter().map(size).sum();
         assert!((1..300 << 10).contains(&bytes), "{bytes} bytes");
     }

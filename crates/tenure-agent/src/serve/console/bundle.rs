@@ -11,6 +11,15 @@ pub(super) fn bundle(main: &str, source: &dyn Fn(&str) -> Option<String>) -> Str
     format!("const modules = {{}};\n{}", with_imports(main, source, &mut BTreeSet::new()))
 }
 
+/// Removes the comments that take exactly one whole line. Most of them are type annotations.
+pub(super) fn without_comment_lines(script: &str) -> String {
+    let is_comment = |line: &str| {
+        line.starts_with("// ")
+            || (line.starts_with("/** ") && matches!(line.split_once("*/"), Some((_, ""))))
+    };
+    script.split_inclusive('\n').filter(|line| !is_comment(line.trim())).collect()
+}
+
 /// A module as a function that returns its exports, after the modules that it imports. Empty if it is among `added`.
 fn with_imports(path: &str, source: &dyn Fn(&str) -> Option<String>, added: &mut BTreeSet<String>) -> String {
     let Some(text) = added.insert(path.to_owned()).then(|| source(path)).flatten() else {
@@ -68,6 +77,12 @@ fn resolve(importer: &str, relative: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn lines_with_code_keep_their_comments() {
+        let code = "/** @type {A} */ (a).b(); /* c */\n/** d\n */\nget('http://e');\n";
+        assert_eq!(super::without_comment_lines(&format!("// a\n  /** b */\n{code}")), code);
+    }
+
     #[test]
     fn each_module_comes_once_and_after_its_imports() {
         let source = |path: &str| match path {
