@@ -3,6 +3,7 @@
 mod checks;
 mod config;
 mod definitions;
+mod events;
 mod failures;
 mod faults;
 mod kv;
