@@ -214,6 +214,7 @@ test('a deleted set is restored, and its history has the override that ended wit
   await cluster.json('config', 'rm', 'gone');
   const page = await open(t, agent, 'config');
   await press(page, 'Restore gone');
+  await see(dialog(page), 'version 1 of gone');
   await submit(page);
   assert.deepEqual(await items('gone'), { level: 'info' });
   await go(page, 'set?name=gone');

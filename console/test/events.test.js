@@ -52,23 +52,29 @@ test('filters are in the URL, and secrets are masked', async (t) => {
   await enter(page, 'name', 'BLO');
   await gone(entry(page, 'shop'));
   await see(entry(page, 'override set'), 'blog · workers = 8 · for 1h');
-  await enter(page, 'until', '2020-01-31 08:00');
+  await page.locator('[name=until]').fill('2020-01-31 08:00');
+  await enter(page, 'name', 'BLOG');
   await see(page, 'No such event is recorded.');
   assert.match(page.url(), /kind=override_set.*name=BLO.*until=2020-01-31T00:00:00.000Z/);
   await enter(page, 'since', '2020-02-30');
   await see(page.locator('.empty'), /since/);
 });
 
-test('gaps and the kinds of later versions are shown', async (t) => {
+test('gaps, rounded durations and the kinds of later versions are shown', async (t) => {
   const gaps = [
     { cause: 'dropped', kinds: ['expired'], since_unix_ms: 0, until_unix_ms: 1e12 },
     { cause: 'not_recorded', kinds: [], since_unix_ms: 1.1e12, until_unix_ms: 1.2e12 },
   ];
-  const json = { ...(await api(agent, 'events')).data, gaps, entries: [{ kind: 'novel', text: 'Something new.' }] };
+  const entries = [
+    { kind: 'novel', text: 'Something new.' },
+    { kind: 'override_set', name: 'blog', item: 'workers', leases: [], duration_ms: 3_599_980 },
+  ];
+  const json = { ...(await api(agent, 'events')).data, gaps, entries };
   const page = await open(t, agent, 'events', { prepare: (context) => context.route(/v1\/events/, (route) => route.fulfill({ json })) });
   await see(page, /Events before 2001-.* may be missing. Newer events took their place. \(expired\)/);
   await see(page, /Events from 2004-.* to 2008-.* A member ran an older version/);
   await see(entry(page, 'novel'), 'Something new.');
+  await see(entry(page, 'blog'), 'for 1h');
   assert.deepEqual(await audit(page, 'gaps'), []);
 });
 
@@ -83,12 +89,33 @@ test('a lease without a holder is known by its key, which is explained after it 
   await submit(page, { reason: 'sold' });
   for (const view of ['search?q', 'key?key']) {
     await go(page, `${view}=/fleet/truck-7`);
-    await see(page.locator('.lead'), /truck-7.*revoked.*sold/);
+    await see(page.locator('.lead'), /truck-7.* at [-\d: ]+ UTC.*revoked.*sold/);
+    await see(page.locator('.same'), 'tenure explain --as-key /fleet/truck-7');
+    assert.doesNotMatch(await page.locator('h1').textContent(), /␣/);
   }
   await press(page, '中文');
   await see(page.locator('.lead'), /因为其租约已被撤销.*sold/);
   await follow(page, '上一个版本');
   await see(page.locator('pre'), 'on the road');
+  await press(page, 'English');
+  await go(page, 'search?q=truck');
+  await follow(page, 'Search the events');
+  await see(entry(page, 'sold'), '/fleet/truck-7');
+});
+
+test('a key that is back shows when it was lost', async (t) => {
+  await cluster.put('back', 'again');
+  const last_loss = { kind: 'expired', at: '2020-06-15T08:00:00.000Z', lease_id: '0000000000000abc' };
+  const json = { ...(await api(agent, 'explanation?key=back')).data, last_loss };
+  const prepare = (context) => context.route(/v1\/explanation/, (route) => route.fulfill({ json }));
+  await see(await open(t, agent, 'search?q=back', { prepare }), /2020-06-.* · 0+abc/);
+});
+
+test('a small group names its leases', async (t) => {
+  const ids = await grantAll(cluster, [{ holder: 'ann@pair' }, { holder: 'bob@pair' }]);
+  await cluster.gateway('leases/revoke', { ids, reason: 'moved' });
+  const page = await open(t, agent, 'events?name=pair');
+  for (const text of ['ann@pair', 'bob@pair', 'moved']) await see(entry(page, '2 leases'), text);
 });
 
 test('a late period stays visible after the lease has recovered', async (t) => {

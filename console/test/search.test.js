@@ -25,7 +25,7 @@ test('each kind is found by a part of its name in any case, and leases by their 
   const search = async (text) => {
     await page.locator('[name=q]').fill(text);
     await page.keyboard.press('Enter');
-    await see(page.locator('h1'), `Search: ${text.trim()}`);
+    await see(page.locator('h1'), `Search: “${text.trim()}”`);
   };
   await search(' zOO ');
   const found = {

@@ -125,8 +125,12 @@ export const event = (moment, { released }) => (isChinese() ? phrase(EVENTS, { .
 /** @param {Explanation} explanation */
 export const unknown = ({ unknown, unknown_details }) => (isChinese() ? unknown_details.map((fact) => phrase(UNKNOWN, fact)) : unknown);
 
-/** @param {KeyExplanation} fate */
-export const keySentence = (fate) => (isChinese() ? `键 ${shown(fate.key)} ${phrase(FATES, fate)}。` : lines(fate.text));
+/** The agent writes dates in UTC, but pages show the browser's time zone. @param {KeyExplanation} fate */
+export function keySentence(fate) {
+  if (isChinese()) return `键 ${shown(fate.key)} ${phrase(FATES, fate)}。`;
+  const dates = [fate.at, fate.not_before, fate.not_after].filter(Boolean);
+  return lines(dates.reduce((text, date) => text.replace(` ${date}`, ` ${clock(new Date(date))}`), fate.text));
+}
 
 /** @param {KeyExplanation} explanation */
 export const keyGaps = ({ unknown, unknown_details }) => (isChinese() ? unknown_details.map((gap) => phrase(GAPS, gap)) : unknown);

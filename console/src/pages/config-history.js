@@ -131,7 +131,7 @@ export function rollBack(first, old) {
       return t('The set was published.');
     },
   });
-  ask(t('Publish version {number} again?', { number: version }), step(first), { isWide: true });
+  ask(t('Publish version {number} of {name} again?', { number: version, name: shown(first.name) }), step(first), { isWide: true });
 }
 
 /** @param {Seen} seen */

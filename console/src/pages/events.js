@@ -49,11 +49,10 @@ function toolbars(view) {
     ['override_set,override_ended', t('Configuration')],
     [CLUSTER_KINDS, t('Cluster')],
   ];
-  const period = [filter(view, 'since', t('Since: 1h or 2030-01-31 08:00'), inUtc), filter(view, 'until', t('Until'), inUtc)];
-  return [
-    h('div.toolbar', {}, tabs(view, 'kind', kinds, t('Events'))),
-    h('div.toolbar.packed', {}, filter(view, 'name', t('Name contains…')), period),
-  ];
+  const labels = { name: t('Name contains…'), since: t('Since: 1h or 2030-01-31 08:00'), until: t('Until') };
+  const convert = (/** @type {string} */ text, /** @type {string} */ field) => (field === 'name' ? text : inUtc(text));
+  const fields = Object.entries(labels).map(([field, label]) => filter(view, field, label, convert));
+  return [h('div.toolbar', {}, tabs(view, 'kind', kinds, t('Events'))), h('div.toolbar.packed', {}, fields)];
 }
 
 /** Users type dates in the browser's time zone, but a shared URL must mean the same everywhere. @param {string} text */

@@ -58,9 +58,9 @@ export function search(view) {
     return h('li', {}, h('strong', {}, titles.join(', ')), ' · ', gap);
   });
   return {
-    title: t('Search: {text}', { text: shown(text) }),
+    title: t('Search: “{text}”', { text: shown(text) }),
     above: view.text('only') ? [t('All results'), view.with({ only: null })] : undefined,
-    command: isId && text.length === 16 ? `tenure lease get ${text}` : `tenure get --keys-only --prefix ${operand(text)}`,
+    command: isId && text.length === 16 ? `tenure lease get ${text}` : keyCommand(text),
     body: [
       found.map(({ title, rows, more }) => h('div', { 'data-key': title }, panel(title, rows, more && h('p.pager', {}, more)))),
       gaps.length > 0 && panel(t('Not searched completely'), h('ul.rows', {}, reasons)),
@@ -72,7 +72,13 @@ export function search(view) {
           'Keys and users are found by their exact beginning, and lease IDs only whole. Values are searched only in items, unless they are masked.',
         ),
       ),
-      h('p.note', {}, h('a', { href: href('key', { key: text }) }, t('Open this text as a key'))),
+      h(
+        'p.note',
+        {},
+        h('a', { href: href('key', { key: text }) }, t('Open this text as a key')),
+        ' · ',
+        h('a', { href: href('events', { name: text }) }, t('Search the events')),
+      ),
       consulLocksNote(),
     ],
   };
@@ -91,6 +97,12 @@ function ofList(title, all, live, draw) {
     more: hasMore && h('a', { href: all }, t('Show all')),
     gap: failure(live) ?? (hasMore && rows.length === 0 && t('Only the first ones were searched.')),
   };
+}
+
+/** @param {string} key */
+function keyCommand(key) {
+  const hasVanished = ![undefined, 'unknown', 'exists'].includes(explainKey(key).data?.kind);
+  return `tenure ${hasVanished ? 'explain --as-key' : 'get --keys-only --prefix'} ${operand(key)}`;
 }
 
 /** Most texts are not keys, so one that the user may not read is no gap. @param {string} key @returns {Section} */

@@ -91,7 +91,7 @@ function group({ kind, after, before, count: all, shared, leases }, view) {
   ];
   const examples = [...leases.map((lease) => data(lease.name)), all > leases.length && '…'];
   const opener = h('a', { href: view.with({ group: kind, after, before }) }, t('{count} leases', { count: count(all) }));
-  return dotted(opener, ...(shared.length > 0 ? shared.map(fact) : examples));
+  return dotted(opener, ...(all === leases.length || shared.length === 0 ? examples : []), ...shared.map(fact));
 }
 
 /** @param {Entry} entry @param {string} page */
@@ -113,7 +113,10 @@ function single(entry, page) {
 
 /** @param {Fact} fact An event or a problem. */
 export const lasted = ({ duration_ms, reason, at_most }) =>
-  duration_ms && t('for {time}', { time: (at_most || reason === 'at_most' ? '≤ ' : '') + duration(duration_ms) });
+  duration_ms && t('for {time}', { time: (at_most || reason === 'at_most' ? '≤ ' : '') + duration(rounded(duration_ms)) });
+
+/** An override starts just after its lease, so one for an hour would show as 59m59s. @param {number} ms */
+const rounded = (ms) => (ms < 9500 ? ms : Math.round(ms / 1000) * 1000);
 
 /** The agent has masked its secrets. @param {Entry} entry */
 function override({ item, value, reason }) {

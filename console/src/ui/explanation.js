@@ -26,7 +26,7 @@ export const explainKey = (key) => read(url('explanation', { key }), keys(key));
 
 /** @param {KeyExplanation} explanation */
 export function keyStory(explanation) {
-  const { key, kind, at, not_before, not_after, revision, written_revision, lease_id, lease } = explanation;
+  const { key, kind, at, not_before, not_after, revision, written_revision, lease_id, lease, last_loss } = explanation;
   const when = at
     ? time(at)
     : (not_before || not_after) && [not_before && ['≥ ', time(not_before), ' '], not_after && ['≤ ', time(not_after)]];
@@ -37,6 +37,7 @@ export function keyStory(explanation) {
         [kind === 'exists' ? t('Changed at') : t('Removed at'), when],
         [t('Revision'), revision],
         [t('Lease'), lease_id && leaseLink(lease_id)],
+        [t('Last deleted with a lease'), last_loss && [time(last_loss.at), ' · ', leaseLink(last_loss.lease_id)]],
         [t('Value'), written_revision && link('key', { key, revision: written_revision }, t('Previous version'))],
       ]),
     lease && timeline(lease),

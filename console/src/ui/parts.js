@@ -129,14 +129,16 @@ export function tabs(view, name, choices, label) {
 }
 
 /**
- * A field whose text becomes a parameter of the view.
- * @param {View} view @param {string} name @param {string} label @param {(text: string) => string} [convert]
+ * A field whose text becomes a parameter of the view. Enter also applies what the user has typed into the fields next to it.
+ * @param {View} view @param {string} name @param {string} label
+ * @param {(text: string, name: string) => string} [convert] Gets each of these fields.
  */
 export function filter(view, name, label, convert = String) {
   const onsubmit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
-    const form = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
-    location.hash = view.with({ [name]: convert(String(form.get(name))) });
+    const fields = /** @type {HTMLFormElement} */ (event.currentTarget).parentElement?.querySelectorAll('input') ?? [];
+    const typed = [...fields].filter((one) => one.name === name || one.value !== one.defaultValue);
+    location.hash = view.with(Object.fromEntries(typed.map((one) => [one.name, convert(one.value, one.name)])));
   };
   const attributes = { type: 'search', name, value: view.text(name), placeholder: label, 'aria-label': label };
   return h('form.filter', { onsubmit }, h('input', { ...attributes, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' }));

@@ -52,6 +52,8 @@ export async function crowd(cluster, agent) {
     await cluster.json('config', 'set', TEAM, 'spring.application.logging.configuration', text.join('\n'), '--note', reason);
   }
   await cluster.json('config', 'set', TEAM, 'spring.datasource.password', 'hunter2');
+  await cluster.json('config', 'set', `${TEAM}-2025`, 'workers', '4');
+  await cluster.json('config', 'rm', `${TEAM}-2025`, '--note', reason);
   await cluster.json('config', 'set', 'damaged', 'workers', '4');
   await cluster.put('/config/damaged', '{oops');
   await cluster.json('session', 'create', 'zelda', '--namespace', 'CustomerPortalEU'.repeat(4));
@@ -78,6 +80,7 @@ export async function crowd(cluster, agent) {
     ['services?tab=nodes', 'compute.internal'],
     ['sessions?tab=consul', 'checkout'],
     [`key?key=/config/${TEAM}&as=changes`, 'datasource'],
+    ['config?prefix=payments', 'Deleted sets'],
     ['set?name=damaged', 'Roll back'],
   ];
 }

@@ -26,7 +26,7 @@ export const CONFIG = {
   'Use the newest version': '使用最新版本',
   'The set was published.': '配置集已发布。',
   'Roll back': '回滚',
-  'Publish version {number} again?': '重新发布版本 {number}？',
+  'Publish version {number} of {name} again?': '重新发布 {name} 的版本 {number}？',
   Override: '临时覆盖',
   Overrides: '临时覆盖',
   'Override an item of {name}': '临时覆盖 {name} 的配置项',

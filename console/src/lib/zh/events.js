@@ -3,6 +3,7 @@
 export const EVENTS = {
   Events: '事件',
   'Recent events': '最近的事件',
+  'Search the events': '在事件中搜索',
   'All events': '全部事件',
   'Events of a group': '同组事件',
   'No such event is recorded.': '没有此类事件的记录。',

@@ -59,7 +59,7 @@ export const FRAME = {
   'No lease has expired yet.': '还没有租约过期。',
   'Locks, late leases, grants and expiries need Tenure. This cluster runs etcd.':
     '锁、宽限期中的租约以及授予和过期的统计需要 Tenure。当前集群运行的是 etcd。',
-  'Search: {text}': '搜索：{text}',
+  'Search: “{text}”': '搜索：{text}',
   'Show all': '查看全部',
   active: '有效',
   pending: '等待中',

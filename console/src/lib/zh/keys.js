@@ -9,6 +9,7 @@ export const KEYS = {
   'There are no keys.': '还没有任何键。',
   'This key does not exist.': '此键不存在。',
   'What happened to this key': '此键发生了什么',
+  'Last deleted with a lease': '上次随租约删除',
   'Open this text as a key': '将此内容作为键打开',
   'Changed at': '修改时间',
   'Current version': '当前版本',
