@@ -86,7 +86,7 @@ impl FileFormat {
         self.write_ordered(items, &Order::default())
     }
 
-    /// Like [`FileFormat::write`], in this order. But TOML has the tables of an object after its other values.
+    /// Like [`FileFormat::write`], in this order.
     pub fn write_ordered(self, items: &Items, order: &Order) -> Result<String, FileError> {
         let text = match self {
             Self::Env => flat::write(items, order, flat::variable, env::line),

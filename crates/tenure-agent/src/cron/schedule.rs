@@ -13,6 +13,9 @@ use super::clock::local_ms;
 /// No zone is further ahead of UTC.
 const OFFSET_S_MAX: i64 = 26 * 60 * 60;
 
+/// Where a step of years begins in Quartz. In croner, it begins at 0.
+const QUARTZ_FIRST_YEAR: u32 = 1970;
+
 /// When a job runs: a cron expression in a time zone.
 #[derive(Debug, Clone)]
 pub struct Schedule {
@@ -87,7 +90,10 @@ impl Schedule {
 
     /// A warning for people, if the same text means other days in a crontab, in Quartz or in Spring.
     pub fn warning(&self) -> Option<String> {
-        let difference = self.either_day_difference().or_else(|| self.weekday_difference())?;
+        let difference = self
+            .either_day_difference()
+            .or_else(|| self.step_difference())
+            .or_else(|| self.weekday_difference())?;
         Some(format!("{:?} runs {difference}", self.written))
     }
 
@@ -110,20 +116,42 @@ impl Schedule {
         ))
     }
 
-    /// In Quartz, Sunday is 1. Its weekdays come with `?` as the day, and only it has years. In Spring, `*/2` starts on Monday.
-    fn weekday_difference(&self) -> Option<String> {
-        let fields = self.has_seconds().then(|| fields(&self.written))?;
-        let [_, _, _, day, _, weekday, year @ ..] = &fields[..] else { return None };
-        let here = self.description();
-        let difference = if weekday.contains("*/") && *weekday != "*/1" {
-            "Spring counts the steps from Monday".to_owned()
-        } else if *day == "?" || !year.is_empty() {
-            let there = in_words(&parser().alternative_weekdays(true).build().parse(&self.written).ok()?);
-            (there != here).then(|| format!("in Quartz {there}"))?
+    /// Steps and ranges that begin elsewhere in Quartz or Spring, or have no effect there.
+    fn step_difference(&self) -> Option<String> {
+        let written = self.has_seconds().then(|| self.written.to_ascii_uppercase())?;
+        let [_, _, _, day, month, weekday, ref year @ ..] = fields(&written)[..] else { return None };
+        let may_be_quartz = day == "?" || weekday == "?" || !year.is_empty();
+        let is_named_step = |part: &str| part.starts_with(char::is_alphabetic) && part.contains('/');
+        let ends_on_sunday = |part: &str| part.starts_with("SUN/") || ["SUN-SUN", "7-7"].contains(&part);
+        let year_step =
+            year.first().and_then(|year| year.trim_start_matches('*').strip_prefix('/')?.parse().ok());
+        let difference = if may_be_quartz && month.split(',').chain(weekday.split(',')).any(is_named_step) {
+            "Quartz ignores a step after a name; list the names, as in MON,WED or JAN,JUL"
+        } else if year_step.is_some_and(|step| !QUARTZ_FIRST_YEAR.is_multiple_of(step)) {
+            "Quartz counts the years from 1970; write the first year before the slash"
+        } else if !year.is_empty() {
+            // Spring has no years.
+            return None;
+        } else if weekday.contains("*/") && weekday != "*/1" {
+            "Spring counts the steps from Monday; list the weekdays, as in MON,WED"
+        } else if weekday.split(',').any(ends_on_sunday) {
+            "in Spring, Sunday ends the week; list the weekdays, as in SUN,TUE"
         } else {
             return None;
         };
-        Some(format!("{here}, but {difference}; write weekdays as names, such as MON"))
+        Some(format!("{}, but {difference}", self.description()))
+    }
+
+    /// In Quartz, Sunday is 1. Its weekdays come with `?` as the day, and only it has years.
+    fn weekday_difference(&self) -> Option<String> {
+        let fields = self.has_seconds().then(|| fields(&self.written))?;
+        if !matches!(fields[..], [_, _, _, "?", _, _] | [_, _, _, _, _, _, _]) {
+            return None;
+        }
+        let here = self.description();
+        let there = in_words(&parser().alternative_weekdays(true).build().parse(&self.written).ok()?);
+        (there != here)
+            .then(|| format!("{here}, but in Quartz {there}; write weekdays as names, such as MON"))
     }
 
     /// The schedules of Quartz and Spring do, and those of a crontab do not.
@@ -296,13 +324,19 @@ mod tests {
             ("0 0 9 ? * 6L", "last Friday"),
             ("0 0 8 1-7 * SAT", "in Spring only if both match; to require both, write the weekday as +SAT"),
             ("0 0 8 * * */2", "Spring"),
+            ("0 0 8 * * sun/2", "Sunday ends the week"),
+            ("0 0 8 ? * MON-FRI/2", "Quartz ignores"),
+            ("0 0 8 ? * MON/2", "Quartz ignores"),
+            ("0 0 8 1 FEB/3 ?", "Quartz ignores"),
+            ("0 0 8 1 1 ? */3", "from 1970"),
         ] {
             assert!(warning(every).is_some_and(|said| said.contains(text)), "{every}: {:?}", warning(every));
         }
         let crontab = ["0 9 * * 2", "0 8 1-7 * SAT"];
         let named = ["0 0 9 ? * MON-FRI *", "0 0 9 ? * FRI#3", "0 0 9 ? * SAT,SUN", "0 0 8 1-7 * +SAT"];
         let same = ["0 0 9 * * 1-5", "0 0 9 ? * 0", "0 0 9 ? * 1-7", "0 0 9 1 * ?", "0 0 9 ? * * *", "10s"];
-        for every in crontab.into_iter().chain(named).chain(same) {
+        let steps = ["0 0 8 * * MON-FRI/2", "0 0 8 1 2/3 ?", "0 0 8 1 1 ? */2", "0 0 8 ? * */2 *"];
+        for every in crontab.into_iter().chain(named).chain(same).chain(steps) {
             assert_eq!(warning(every), None, "{every}");
         }
     }

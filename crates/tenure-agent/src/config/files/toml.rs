@@ -1,9 +1,11 @@
 //! TOML files. Dates and times become strings, as they are written.
 
+use serde::Serialize;
 use serde_json::Value;
 use tenure_text::node::{Content, Lines, Node};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use toml::ser::{Error, ValueSerializer};
 
 use super::nested;
 use crate::config::{
@@ -56,7 +58,66 @@ pub fn write(items: &Items, order: &Order) -> Result<String, String> {
             return Err(format!("{}: TOML has no way to write {value}; use json or yaml", path.join(".")));
         }
     }
-    toml::to_string(&order.apply(items)).map_err(|error| error.to_string())
+    if !order.is_kept() {
+        return toml::to_string(items).map_err(|error| error.to_string());
+    }
+    let mut text = String::new();
+    write_table(&mut text, "", items, order).map_err(|error| error.to_string())?;
+    Ok(text.trim_start().to_owned())
+}
+
+/// The library would move tables behind all other values, because no value of their parent can follow a header. Here, only the tables at
+/// the end get headers.
+fn write_table(text: &mut String, prefix: &str, items: &Items, order: &Order) -> Result<(), Error> {
+    let fields = order.fields(items);
+    let header_count = fields.iter().rev().take_while(|(_, value, _)| can_have_header(value)).count();
+    let (pairs, tables) = fields.split_at(fields.len() - header_count);
+    for (name, value, order) in pairs {
+        write_pair(text, &key(name), value, order)?;
+    }
+    for (name, value, order) in tables {
+        let path = format!("{prefix}{}", key(name));
+        let prefix = format!("{path}.");
+        if let Value::Object(table) = value {
+            if table.is_empty() || !table.values().all(can_have_header) {
+                *text += &format!("\n[{path}]\n");
+            }
+            write_table(text, &prefix, table, order)?;
+        } else if let Value::Array(list) = value {
+            for (index, table) in list.iter().filter_map(Value::as_object).enumerate() {
+                *text += &format!("\n[[{path}]]\n");
+                write_table(text, &prefix, table, order.of_element(index))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn can_have_header(value: &Value) -> bool {
+    value.is_object()
+        || value.as_array().is_some_and(|list| !list.is_empty() && list.iter().all(Value::is_object))
+}
+
+/// An object becomes lines with dotted keys.
+fn write_pair(text: &mut String, path: &str, value: &Value, order: &Order) -> Result<(), Error> {
+    if let Some(table) = value.as_object().filter(|table| !table.is_empty()) {
+        for (name, value, order) in order.fields(table) {
+            write_pair(text, &format!("{path}.{}", key(name)), value, order)?;
+        }
+    } else {
+        *text += &format!("{path} = ");
+        order.apply(value).serialize(ValueSerializer::new(text))?;
+        text.push('\n');
+    }
+    Ok(())
+}
+
+/// TOML has the escapes of JSON, and also needs one for DEL.
+fn key(name: &str) -> String {
+    if !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte)) {
+        return name.to_owned();
+    }
+    Value::from(name).to_string().replace('\u{7f}', "\\u007F")
 }
 
 fn unsupported(value: &Value) -> Option<&Value> {

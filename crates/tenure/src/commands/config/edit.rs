@@ -1,14 +1,24 @@
-//! `tenure config edit`: opens a configuration set in the user's editor, and publishes the result. The temporary file is deleted only if
-//! it is published or unchanged, so no failure loses the user's text.
+//! `tenure config edit`: opens a configuration set in the user's editor, and publishes the result. The temporary file may hold secrets,
+//! so it stays only if it has changes that were not published.
 
 use std::{
-    env, fs,
+    env,
+    ffi::OsString,
+    fs,
     io::{self, IsTerminal},
     os::unix::ffi::OsStrExt,
     path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use anyhow::{Context, Result, ensure};
+use signal_hook::{
+    consts::{SIGINT, SIGQUIT},
+    flag::register_conditional_default,
+};
 use tenure_agent::config::{Author, ConfigError, ConfigSet, Document, Order, files::FileFormat};
 use tenure_client::Client;
 use tokio::{process::Command, task::spawn_blocking};
@@ -28,6 +38,10 @@ struct Draft {
     old: Document,
     old_text: String,
     keep_order: Option<bool>,
+    /// Whether the order of the text was dropped without the user's consent.
+    was_sorted: bool,
+    /// False while the editor runs, because editors such as ed use Ctrl-C themselves.
+    is_interruptible: Arc<AtomicBool>,
 }
 
 pub async fn edit(client: &Client, args: cli::ConfigEdit, out: &mut Out) -> Result<()> {
@@ -38,19 +52,21 @@ pub async fn edit(client: &Client, args: cli::ConfigEdit, out: &mut Out) -> Resu
         own => own?,
     };
     let set = set.if_unchanged(revision);
-    let draft = Draft::create(old, format, order.keep_order)?;
+    let mut draft = Draft::create(old, format, order.keep_order)?;
     let name = quoted(set.name().as_bytes());
     let path = quoted(draft.path.as_os_str().as_bytes());
     // A signal may end this process before it can say so.
     print::note(&format!("editing {name} in {path}"));
     let result = draft.publish(&set, &author(by)).await;
-    if matches!(result, Ok(Some(_))) || draft.is_unchanged() {
+    if result.as_ref().is_ok_and(|version| version.is_some() || !draft.was_sorted) || draft.is_unchanged() {
         let _ = fs::remove_file(&draft.path);
     } else if draft.path.exists() {
-        let flag = order.keep_order.map(|keeps| format!(" --keep-order={keeps}")).unwrap_or_default();
+        let keep_order = order.keep_order.or((result.is_ok() && draft.was_sorted).then_some(true));
+        let format = name_of(format);
+        let flag = keep_order.map(|keeps| format!(" --keep-order={keeps}")).unwrap_or_default();
         print::note(&format!("your text is in {path}"));
         print::note(&format!(
-            "hint: `tenure config import {name} {path}{flag} --dry-run` compares it with the set, and publishes it without --dry-run"
+            "hint: `tenure config import {name} {path} --format {format}{flag} --dry-run` compares it with the set, and publishes it without --dry-run"
         ));
     }
     published(&set, result?, out)
@@ -64,14 +80,26 @@ impl Draft {
             _ if old.items.is_empty() => HEADING.to_owned(),
             _ => format!("{HEADING}{items}"),
         };
-        let ending = format!(".{format:?}").to_lowercase();
+        let is_interruptible = Arc::new(AtomicBool::new(true));
+        for signal in [SIGINT, SIGQUIT] {
+            register_conditional_default(signal, Arc::clone(&is_interruptible))?;
+        }
+        let ending = format!(".{}", name_of(format));
         let file = tempfile::Builder::new().prefix("tenure-").suffix(&ending).tempfile();
         let file = file.context("cannot create a temporary file")?;
         fs::write(&file, &old_text).context("cannot write a temporary file")?;
-        Ok(Draft { path: file.keep()?.1, format, old, old_text, keep_order })
+        Ok(Draft {
+            path: file.keep()?.1,
+            format,
+            old,
+            old_text,
+            keep_order,
+            was_sorted: false,
+            is_interruptible,
+        })
     }
 
-    async fn publish(&self, set: &ConfigSet, by: &Author) -> Result<Option<u64>> {
+    async fn publish(&mut self, set: &ConfigSet, by: &Author) -> Result<Option<u64>> {
         let mut new = loop {
             self.run_editor().await?;
             if self.is_unchanged() && self.keep_order.is_none() {
@@ -87,6 +115,7 @@ impl Draft {
         };
         if !self.keep_order.unwrap_or(self.old.order.is_kept()) {
             if self.keep_order.is_none() && !new.is_sorted() {
+                self.was_sorted = true;
                 file::warn_of_sorting();
             }
             new.order = Order::default();
@@ -102,9 +131,12 @@ impl Draft {
             chosen.is_some() || io::stdin().is_terminal(),
             "there is no terminal for vi; set EDITOR, or use `tenure config import`"
         );
-        let mut script = chosen.unwrap_or_else(|| "vi".into());
+        let mut script = OsString::from("trap : INT QUIT; ");
+        script.push(chosen.unwrap_or_else(|| "vi".into()));
         script.push(" \"$1\"");
+        self.is_interruptible.store(false, Ordering::SeqCst);
         let status = Command::new("sh").arg("-c").arg(script).arg("sh").arg(&self.path).status().await;
+        self.is_interruptible.store(true, Ordering::SeqCst);
         let status = status.context("cannot start the editor")?;
         ensure!(status.success(), "the editor failed ({status}), so nothing was published");
         Ok(())
@@ -120,6 +152,10 @@ impl Draft {
         ensure!(!new.items.is_empty(), "the text contains no items, so nothing was published");
         Ok(file::restore(new, self.format, &self.old.items))
     }
+}
+
+fn name_of(format: FileFormat) -> String {
+    format!("{format:?}").to_lowercase()
 }
 
 async fn wants_to_correct(error: &anyhow::Error) -> bool {

@@ -27,10 +27,11 @@ fn a_text_is_published_or_kept() {
     let server = Server::start();
     for (editor, expected, is_kept) in [
         ("echo 'a: 1' >>", "published version 1", false),
-        ("echo 'b: 2' >>", "published version 2", false),
+        ("kill -INT $PPID $$; sleep 0.2; echo 'b: 2' >>", "published version 2", false),
+        ("echo >>", "shop has not changed", false),
         ("true", "shop has not changed", false),
         ("echo 'a: 2' >>", "line 4", true),
-        ("echo '{b: 2, a: 1}' >", "--keep-order", true),
+        ("echo '{b: 2, a: 1}' >", "--format yaml --keep-order=true", true),
         ("echo >", "no items", true),
         ("echo 'c: 3' >> \"$1\"; false", "the editor failed", true),
     ] {

@@ -45,6 +45,16 @@ fn each_format_warns_or_keeps_its_order() {
 }
 
 #[test]
+fn toml_keeps_a_table_before_a_value() {
+    let server = Server::start();
+    let json = r#"{"rules":{"/staff/**":{"role":"a\nb","and":{}},"/**":"public"},"l":[{"z":{"y":1},"a":[]}],"\u007f\n":1.0,
+        "t":{"z":{},"":[{"y":{"x":1},"b":2,"a":[{}]},{}]}}"#;
+    import(&server, "shop --format json --keep-order", json);
+    import(&server, "copy --format toml --keep-order", &config(&server, "export shop --format toml").0);
+    assert_eq!(config(&server, "export copy --format json"), config(&server, "export shop --format json"));
+}
+
+#[test]
 fn later_changes_keep_the_order() {
     let server = Server::start();
     import(&server, "shop --format yaml --keep-order", "r: {z: 1, <<: {m: 2, k: 3}}");
