@@ -3,6 +3,8 @@
 //! A follower *sees* a quorum when it hears from a leader, and a leader when a majority responds. The *silence* is the time since then. One
 //! member cannot tell an outage from its own isolation. So each vote carries the silence of the voter, and the shortest one counts: the
 //! voters include a member of the last quorum.
+//!
+//! Heartbeats do not wait for disks. So they count neither for a follower whose disk hangs, nor for a leader that can commit nothing.
 
 use bytes::Bytes;
 use tenure_state::command::Leadership;

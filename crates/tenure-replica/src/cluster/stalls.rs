@@ -189,6 +189,15 @@ impl Stalls {
         self.stall.is_some()
     }
 
+    /// Whether this leader is stalled, and the others do not commit without it.
+    pub(crate) fn commits_nothing(&self) -> bool {
+        self.is_stalled() && !self.is_behind
+    }
+
+    pub(crate) fn is_disk_hung(&self, now: Nanos) -> bool {
+        self.disk_waiting(now) >= self.election_timeout
+    }
+
     /// In most stalls, renewals fail early. Other requests do so only if they do not wait for a disk.
     pub(crate) fn timeouts(&self, bugs: Bugs) -> Timeouts {
         let early = self.election_timeout;

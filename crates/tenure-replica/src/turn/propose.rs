@@ -42,7 +42,7 @@ impl Replica {
     /// Logs who leads, and for how long there was no quorum. It precedes the lease entries, so the timeline has an outage before the expiries
     /// that follow from it.
     pub(super) fn report_leadership(&mut self, now: Nanos) {
-        if self.consensus.is_sole_voter() {
+        if self.consensus.is_sole_voter() && !self.stalls.is_stalled() {
             self.outages.quorum_seen(now, true);
         }
         if let Some(report) = self.outages.report

@@ -313,14 +313,18 @@ impl Replica {
         let is_from_leader = matches!(raft.kind(), RaftKind::Append | RaftKind::Heartbeat);
         if is_from_leader && raft.term >= self.role.term {
             self.liveness.leader_heard(now);
-            self.outages.quorum_seen(now, false);
+            if !self.stalls.is_disk_hung(now) {
+                self.outages.quorum_seen(now, false);
+            }
             self.early_election.cancel();
             self.reads.revision_times.leader_heard(now, raft.commit, self.stalls.disk_waiting(now));
         }
         match raft.kind() {
             RaftKind::VoteResponse => self.outages.vote_heard(now, &raft),
             RaftKind::HeartbeatResponse
-                if self.role.is_leader && self.liveness.reaches_quorum(now, &self.consensus) =>
+                if self.role.is_leader
+                    && !self.stalls.commits_nothing()
+                    && self.liveness.reaches_quorum(now, &self.consensus) =>
             {
                 self.outages.quorum_seen(now, true)
             }

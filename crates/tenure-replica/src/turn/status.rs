@@ -39,7 +39,7 @@ impl Replica {
             history_id: meta.history_id,
             are_formats_held: self.formats.is_held(&self.state),
             disk_waiting: self.stalls.disk_waiting(now),
-            is_disk_hung: self.stalls.disk_waiting(now) >= self.config.election_timeout,
+            is_disk_hung: self.stalls.is_disk_hung(now),
             stalled: self.stalls.is_stalled(),
             overdue_oldest: self
                 .state

@@ -1,7 +1,8 @@
-//! The Events service through the Rust client: pages, followers, permissions, and the last change of a key.
+//! The Events service through the Rust client: pages, followers, outages, permissions, and the last change of a key.
 
 mod followers;
 mod last_change;
+mod outages;
 mod pages;
 mod users;
 
