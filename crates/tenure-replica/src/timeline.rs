@@ -49,6 +49,11 @@ impl Kind {
         }
     }
 
+    /// Whether it follows when renewals stop.
+    pub fn is_of_silence(self) -> bool {
+        matches!(self, Kind::Expired | Kind::Other(EventKind::Late))
+    }
+
     /// Whether it says that a lease has changed its state.
     pub fn is_of_lease(self) -> bool {
         match self {
@@ -174,6 +179,11 @@ impl Event {
             Kind::Other(_) => Cursor { event: self.end.event - 1, ..self.end },
             _ => Cursor { ended: self.end.ended - 1, ..self.end },
         }
+    }
+
+    /// Its lease, if the user can see that it had been renewed.
+    pub fn renewed_lease(&self) -> Option<&EndedLease> {
+        self.visible_lease().filter(|lease| lease.renewed_at().is_some_and(|at| at != lease.granted_at))
     }
 
     /// Its lease, unless that is hidden.

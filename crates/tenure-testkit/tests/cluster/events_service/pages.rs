@@ -88,6 +88,30 @@ fn pages_of_any_size_have_the_same_whole_groups() {
 }
 
 #[test]
+fn leases_that_run_out_within_a_renewal_interval_are_one_group() {
+    for (ttl_ms, pause_ms, count) in
+        [(10_000, 3000, 2), (10_000, 4000, 1), (60_000, 9000, 2), (60_000, 11_000, 1), (200_000, 3000, 1)]
+    {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let client = cluster.client("a");
+            for id in grant(&client, vec![NewLease { grace_ms: 1500, ..lease("", &[], ttl_ms) }; 2]).await {
+                sleep_ms(pause_ms).await;
+                client.renew_leases(&[id]).await.expect("a renewal");
+            }
+            sleep_ms(ttl_ms + 2000).await;
+            // The other kind fills the page during the pause.
+            for (oldest_first, kind) in [(true, "late"), (false, "expired")] {
+                let page =
+                    entries(&client, ListEventsRequest { limit: 1, oldest_first, ..Default::default() })
+                        .await;
+                assert_eq!(counts(&page), [format!("{count} {kind}")], "{ttl_ms} {pause_ms}");
+            }
+        });
+    }
+}
+
+#[test]
 fn a_group_names_the_outage_after_its_last_renewals() {
     simulate(async || {
         let cluster = TestCluster::start(3).await;

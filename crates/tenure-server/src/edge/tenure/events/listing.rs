@@ -18,7 +18,7 @@ use tonic::{Response, Status};
 use super::from_proto::Query;
 use super::page::Page;
 use super::position::Position;
-use super::shared_facts::{OUTAGE_KINDS, can_follow_outage};
+use super::shared_facts::OUTAGE_KINDS;
 use super::to_proto::{self, is_over};
 use crate::calls::response_memory::FREE_BYTES;
 use crate::clock::unix_ms;
@@ -173,7 +173,7 @@ impl<'a> Listing<'a> {
     async fn outages(&self) -> Result<Vec<Event>, Status> {
         let filter = Arc::new(Filter::of_kinds(OUTAGE_KINDS.map(Kind::Other).into()));
         let is_needed =
-            self.page.entries.iter().any(|events| events.len() > 1 && can_follow_outage(events[0].kind));
+            self.page.entries.iter().any(|events| events.len() > 1 && events[0].kind.is_of_silence());
         let mut next = is_needed.then(Cursor::default);
         let mut outages = Vec::new();
         while let Some(after) = next {

@@ -9,8 +9,11 @@ use super::from_proto::Query;
 use super::position::Position;
 use super::to_proto::entry_bytes_max;
 
-/// The longest pause within a group.
-const PAUSE_MAX: Nanos = Nanos::from_secs(1);
+/// The bounds of [`allowed_pause`].
+const PAUSE_MIN: Nanos = Nanos::from_secs(1);
+const PAUSE_MAX: Nanos = Nanos::from_secs(10);
+/// Clients usually renew a lease this often.
+const RENEWALS_PER_TTL: u64 = 3;
 /// The longest group. Otherwise, a busy cluster would have one endless entry.
 const SPAN_MAX: Nanos = Nanos::from_secs(60);
 
@@ -36,14 +39,27 @@ struct Group {
     index: usize,
     first_at: Nanos,
     last_at: Nanos,
+    /// The pause that its last event allows.
+    pause: Nanos,
     /// An event of its kind was left for the next page.
     is_closed: bool,
 }
 
+/// How long a group may pause before and after this event. Clients that die together had renewed at different times, so their leases run
+/// out over one renewal interval. That does not count if no group could span this interval.
+fn allowed_pause(event: &Event) -> Nanos {
+    event
+        .renewed_lease()
+        .map(|lease| Nanos(lease.terms.ttl.0 / RENEWALS_PER_TTL))
+        .filter(|interval| event.kind.is_of_silence() && *interval <= SPAN_MAX)
+        .map_or(PAUSE_MIN, |interval| interval.clamp(PAUSE_MIN, PAUSE_MAX))
+}
+
 impl Group {
-    fn accepts(&self, at: Nanos) -> bool {
+    /// Whether an event at this time that allows this pause belongs to it.
+    fn accepts(&self, at: Nanos, pause: Nanos) -> bool {
         !self.is_closed
-            && at.0.abs_diff(self.last_at.0) <= PAUSE_MAX.0
+            && at.0.abs_diff(self.last_at.0) <= pause.max(self.pause).0
             && at.0.abs_diff(self.first_at.0) <= SPAN_MAX.0
     }
 }
@@ -70,8 +86,10 @@ impl Page {
             return true;
         }
         let Event { kind, at, .. } = event;
+        let pause = allowed_pause(&event);
         if let Some(group) = self.groups.iter_mut().find(|group| group.kind == kind) {
-            if group.accepts(at) {
+            if group.accepts(at, pause) {
+                group.pause = pause;
                 group.last_at = at;
                 self.entries[group.index].push(event);
                 self.event_count += 1;
@@ -81,7 +99,7 @@ impl Page {
         }
         if self.is_full() || !self.has_room_for(&event) {
             self.next.get_or_insert(self.cursor_at(&event));
-            return self.groups.iter().any(|group| group.accepts(at));
+            return self.groups.iter().any(|group| group.accepts(at, PAUSE_MAX));
         }
         if self.is_grouped && kind.is_of_lease() {
             self.groups.retain(|group| group.kind != kind);
@@ -90,6 +108,7 @@ impl Page {
                 index: self.entries.len(),
                 first_at: at,
                 last_at: at,
+                pause,
                 is_closed: false,
             });
         }

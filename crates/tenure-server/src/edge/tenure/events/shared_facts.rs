@@ -31,10 +31,6 @@ struct Group<'a> {
     sample: Vec<&'a Event>,
 }
 
-pub(super) fn can_follow_outage(kind: Kind) -> bool {
-    matches!(kind, Kind::Expired | Kind::Other(EventKind::Late))
-}
-
 /// The most frequent fact comes first. `outages` must be in the order of time.
 pub(super) fn shared_facts(
     events: &[Event],
@@ -143,7 +139,7 @@ pub(super) fn reason(lease: &EndedLease) -> &str {
 
 /// The worst outage between the last renewal of a lease and its event.
 fn outage(event: &Event, lease: &EndedLease, outages: &[Event]) -> Option<Value<'static>> {
-    let renewed_at = lease.renewed_at().filter(|_| can_follow_outage(event.kind))?;
+    let renewed_at = lease.renewed_at().filter(|_| event.kind.is_of_silence())?;
     // The lease clock stands still without a leader. So an outage can have the time of the renewal before it.
     let later = &outages[outages.partition_point(|outage| outage.at < renewed_at)..];
     let between = &later[..later.partition_point(|outage| outage.at <= event.at)];

@@ -49,11 +49,7 @@ pub(super) fn entry(
         ..if events.len() == 1 { single(first) } else { pb::TimelineEntry::default() }
     };
     for event in events {
-        if let Some(lease) = event.visible_lease()
-            && lease.renewed_at().is_some_and(|at| at != lease.granted_at)
-        {
-            entry.renewed_count += 1;
-        }
+        entry.renewed_count += u64::from(event.renewed_lease().is_some());
         if let Some(details) = &event.details {
             entry.duration_ms = entry.duration_ms.max(details.duration.as_millis());
         }
