@@ -26,7 +26,7 @@ use lateness::Lateness;
 use renewals::{last_renewals, was_never_renewed};
 
 pub use cause::Cause;
-pub use key::{Fate, Gap, KeyExplanation, explain_key};
+pub use key::{Fate, Gap, KeyExplanation, Loss, explain_key};
 pub use outlook::{Outlook, Place, Standing};
 pub use timeline::{Event, Holder, Moment};
 

@@ -848,7 +848,7 @@ paths:
       description: >-
         `kind` is `exists`, `expired`, `revoked`, `deleted`, `lock_broken` or `unknown`, and `text` says it in English. `revision` and `at`
         belong to the last change. `lease` is the explanation of the key's lease. `unknown` lists what the cluster cannot tell.
-        A key without a record also has the status 200.
+        A key without a record also has the status 200. If a key is back after the end of a lease deleted it, `last_loss` names that lease.
       x-needs: Read
       parameters: [{name: key, in: query, required: true, schema: {type: string, minLength: 1}, description: "Any bytes, percent-encoded."}]
       responses: *object

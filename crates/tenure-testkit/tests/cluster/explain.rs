@@ -58,6 +58,27 @@ fn an_expiry_is_told_from_a_deletion_and_outlasts_the_history() {
 }
 
 #[test]
+fn a_key_that_is_back_names_the_lease_with_which_it_was_last_lost() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.admin();
+        for (id, key) in [(1, "w/1"), (2, "w/1"), (3, "w/10")] {
+            client.grant_as(LeaseId(id), 5 * SECOND).await.expect("a lease");
+            put(&client, Put::new(key, "").lease(LeaseId(id))).await;
+            sleep(10 * SECOND).await;
+        }
+        for key in ["w/", "w/1"] {
+            put(&client, Put::new(key, "")).await;
+        }
+        let loss = explained(&client, "w/1").await.last_loss.expect("a loss");
+        assert_eq!((loss.kind.as_str(), loss.lease_id), ("expired", LeaseId(2).to_string()));
+        for key in ["w/", "w/10"] {
+            assert_eq!(explained(&client, key).await.last_loss, None, "{key}");
+        }
+    });
+}
+
+#[test]
 fn only_the_claim_that_was_broken_says_so() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;

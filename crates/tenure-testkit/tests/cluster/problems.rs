@@ -75,12 +75,13 @@ fn a_service_has_lost_its_instances_until_they_are_replaced() {
         watched.grant("/services/web/", 0..1, HOUR_MS, 0).await;
         watched.grant("/services/web/", 1..20, 5000, 0).await;
         watched.expect(1, &[]).await;
-        let lost = &watched.expect(6, &["service_lost web"]).await["problems"][0];
+        let notice = "expiry_burst /services/web/";
+        let lost = &watched.expect(6, &["service_lost web", notice]).await["problems"][0];
         assert_eq!((&lost["lost"], &lost["remaining"]), (&json!(19), &json!(1)));
         let replacements = watched.grant("/services/web/", 20..39, HOUR_MS, 0).await;
-        watched.expect(2, &[]).await;
+        watched.expect(2, &[notice]).await;
         watched.cluster.admin().revoke_all(&replacements, "scaled down").await.unwrap();
-        watched.expect(2, &[]).await;
+        watched.expect(2, &[notice]).await;
     });
 }
 
@@ -98,24 +99,51 @@ fn an_instance_that_restarts_with_new_ids_counts_once() {
 }
 
 #[test]
-fn dead_clients_are_a_mass_expiry_but_a_flow_of_keys_with_a_ttl_is_not() {
+fn dead_clients_are_a_mass_expiry_but_a_flow_of_keys_with_a_ttl_is_one_notice() {
     simulate(async || {
         let watched = Watched::start(1).await;
         for round in 0..40 {
             watched.grant("cache/", round * 8..round * 8 + 8, 1000, 0).await;
             sleep(Duration::from_millis(400)).await;
-            assert_eq!(watched.route().await["total"], 0);
+            assert_eq!(watched.route().await["counts"]["mass_expiry"], 0);
         }
+        assert_eq!(watched.expect(6, &["expiry_burst cache/"]).await["problems"][0]["severity"], "notice");
         let workers = watched.grant("workers/", 0..12, 10_000, 0).await;
-        watched.expect(6, &[]).await;
+        watched.expect(6, &["expiry_burst cache/"]).await;
         watched.cluster.admin().renew_leases(&workers).await.unwrap();
         // The group is first read while it can still grow.
         for after_s in [11, 5, 5] {
-            assert_eq!(watched.expect(after_s, &["mass_expiry workers/"]).await["problems"][0]["count"], 12);
+            let report = watched.expect(after_s, &["mass_expiry workers/", "expiry_burst cache/"]).await;
+            assert_eq!(report["problems"][0]["count"], 12);
         }
         watched.expect(900, &[]).await;
-        watched.grant("cache/", 0..100, 1000, 0).await;
-        watched.expect(6, &["expiry_burst cache/"]).await;
+    });
+}
+
+#[test]
+fn leases_without_renewals_are_noticed_at_once_and_later_ones_do_not_hide_them() {
+    simulate(async || {
+        let watched = Watched::start(1).await;
+        watched.grant("few/", 0..9, 1000, 0).await;
+        watched.expect(5, &[]).await;
+        for (prefix, count, largest) in [("a/", 50, "a/"), ("b/", 200, "b/"), ("c/", 150, "b/")] {
+            watched.grant(prefix, 0..count, 1000, 0).await;
+            watched.expect(2, &[&format!("expiry_burst {largest}")]).await;
+        }
+    });
+}
+
+#[test]
+fn clients_that_renewed_at_different_times_are_one_mass_expiry() {
+    simulate(async || {
+        let watched = Watched::start(1).await;
+        for half in watched.grant("workers/", 0..12, 30_000, 0).await.chunks(6) {
+            watched.expect(9, &[]).await;
+            watched.cluster.admin().renew_leases(half).await.unwrap();
+        }
+        // This check falls between the halves.
+        watched.expect(28, &[]).await;
+        watched.expect(6, &["mass_expiry workers/"]).await;
     });
 }
 

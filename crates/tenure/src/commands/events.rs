@@ -51,6 +51,9 @@ pub async fn events(client: &Client, args: &cli::Events, out: &mut Out) -> Resul
         Format::Json | Format::Yaml => out.document(&timeline),
         Format::Table if timeline.entries.is_empty() && timeline.gaps.is_empty() => {
             print::note("no events found");
+            if args.kind.is_empty() {
+                print::note("hint: to include leases that their holders released, add --kind all");
+            }
             Ok(())
         }
         Format::Table | Format::Name => {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use tenure_agent::reports::{
     ReportError,
-    explain::{self, Explanation, Fate, KeyExplanation},
+    explain::{self, Explanation, Fate, KeyExplanation, Loss},
 };
 use tenure_client::{Client, LeaseId};
 
@@ -58,6 +58,7 @@ pub async fn key(client: &Client, key: &Bytes, out: &mut Out) -> Result<()> {
     }
     out.flush()?;
     print::note("hint: give a whole key, not a prefix; for a lock, use `tenure lease explain LOCK`");
+    print::note("hint: for a key of Consul's API, put /consul/kv/ before its name");
     Err(Failure::Silent(exit::NOT_FOUND).into())
 }
 
@@ -74,7 +75,10 @@ pub fn print_key(explanation: &KeyExplanation, out: &mut Out) -> Result<()> {
                 Some(at) => format!("Last written: at {at} in revision {revision}"),
                 None => format!("Last written: in revision {revision}"),
             });
-            print_details(written, &unknown, out)
+            let lost = explanation.last_loss.as_ref().map(|Loss { kind, at, lease_id, .. }| {
+                format!("Deleted earlier: at {at} with its {kind} lease; see `tenure explain {lease_id}`")
+            });
+            print_details(written.or(lost), &unknown, out)
         }
         Format::Name => Ok(explanation.lease_id.iter().try_for_each(|id| out.line(id))?),
         Format::Json | Format::Yaml => out.document(explanation),

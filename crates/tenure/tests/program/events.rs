@@ -35,6 +35,7 @@ fn the_table_has_the_newest_last_and_masks_secrets() {
     assert_eq!(server.json(&["events", "--show-secrets"])["entries"][0]["value"], "hunter2");
     assert_eq!(server.done(&["events", "--name", "K/", "-o", "name"]).trim(), id);
     assert_eq!(server.done(&["events", "--kind", "revoked", "--until", "1h"]), "");
+    assert!(server.run(&["events", "--name", "nobody"]).2.contains("--kind all"));
 
     for (flags, why) in [
         (["--kind", "expird"], "did you mean expired?"),

@@ -4,6 +4,7 @@
 mod broken_claim;
 mod fate;
 mod gap;
+mod loss;
 mod old_server;
 
 use std::time::Duration;
@@ -23,6 +24,7 @@ use crate::{reports::ReportError, view::Text};
 
 pub use fate::Fate;
 pub use gap::Gap;
+pub use loss::Loss;
 
 /// How long other members are asked for a date. One of them may hang, and the explanation is useful without the date.
 const DATE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,6 +61,9 @@ pub struct KeyExplanation {
     /// The explanation of this lease. etcd has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<Explanation>,
+    /// For a key that exists: the last time that it is known to have been deleted with a lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_loss: Option<Loss>,
     /// `unknown_details` in English.
     pub unknown: Vec<String>,
     /// The facts about the key that the cluster could not provide. `lease` has its own list.
@@ -85,7 +90,8 @@ pub async fn explain_key(client: &Client, key: &Bytes) -> Result<KeyExplanation,
         Some(lease) => Some(explain_lease(client, lease).await?),
         None => None,
     };
-    Ok(KeyExplanation::new(key, fate, &change, lease, gaps))
+    let last_loss = if change.exists { loss::last(client, key).await? } else { None };
+    Ok(KeyExplanation { last_loss, ..KeyExplanation::new(key, fate, &change, lease, gaps) })
 }
 
 async fn lease_of(
@@ -175,6 +181,7 @@ impl KeyExplanation {
             written_at: if_deleted(change.put_at_unix_ms).map(date),
             lease_id: lease_id.or_else(|| Some(lease.as_ref()?.lease.id.clone())),
             lease,
+            last_loss: None,
             unknown: gaps.iter().map(Gap::to_string).collect(),
             unknown_details: gaps,
         };

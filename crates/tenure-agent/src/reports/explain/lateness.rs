@@ -13,7 +13,7 @@ const EVENTS_MAX: u32 = 20;
 
 const LATE: &str = "late";
 const RECOVERED: &str = "recovered";
-const ENDS: [&str; 3] = ["expired", "revoked", "released"];
+pub const ENDS: [&str; 3] = ["expired", "revoked", "released"];
 
 #[derive(Default)]
 pub struct Lateness {

@@ -1,6 +1,6 @@
 //! Finds recent problems in the cluster's timeline: leases that have expired together, and a lost quorum.
 
-use std::mem;
+use std::{cmp::Reverse, mem};
 
 use bytes::Bytes;
 use tenure_client::{
@@ -18,16 +18,13 @@ use super::{
 /// An event is a problem for this long.
 const RECENT_MS: i64 = 15 * 60 * 1000;
 
-/// Only leases that were renewed count, because keys with a TTL are meant to expire.
-const MASS_EXPIRY_COUNT_MIN: u64 = 10;
-
-/// Other leases must be this many, expire within this time, and be this share of all recent expiries.
-const BURST_COUNT_MIN: u64 = 100;
-const BURST_MS_MAX: i64 = 10_000;
-const BURST_PERCENT_MIN: u64 = 90;
+/// A smaller group of expired leases is no problem.
+const EXPIRY_COUNT_MIN: u64 = 10;
 
 /// The server ends a group after a second without an expiry. The rest is a margin for the clocks of the members.
 const GROUP_COMPLETE_AFTER_MS: i64 = 3000;
+/// After a lease that had been renewed, it allows a pause of up to 10 s.
+const RENEWED_GROUP_COMPLETE_AFTER_MS: i64 = 12_000;
 
 /// Groups are over a second apart, so this covers all recent ones.
 const GROUP_COUNT_MAX: u32 = 1000;
@@ -87,36 +84,44 @@ impl Expiries {
 
         let mut new =
             page.entries.into_iter().map(|group| TimelineEntry { leases: Vec::new(), ..group }).peekable();
-        let growing = new.next_if(|newest| now_ms - newest.last_at_unix_ms < GROUP_COMPLETE_AFTER_MS);
+        let growing = new.next_if(|newest| can_grow(newest, now_ms));
         let complete = new.chain(self.complete).filter(|group| is_recent(&group.last_at_unix_ms)).collect();
         let position = growing.as_ref().map_or(page.position, |group| group.after.clone());
         Ok(Expiries { complete, growing, position, gap_until_unix_ms })
     }
 
+    /// Leases without renewals may belong to dead clients, or to keys that are meant to expire. The cluster cannot tell, so they are only a
+    /// notice. It names their largest group, because a cache forms groups all the time.
     fn problems(&self) -> impl Iterator<Item = Problem> {
-        let groups = self.growing.iter().chain(&self.complete);
-        let total: u64 = groups.clone().map(|group| group.count).sum();
-        groups.filter_map(move |group| {
-            let count = group.count;
-            let at = date(group.at_unix_ms);
-            let after = group.after.clone();
-            let before = group.before.clone();
-            let detail = if group.renewed_count >= MASS_EXPIRY_COUNT_MIN {
-                Detail::MassExpiry { count, at, after, before }
-            } else if is_burst(group, total) && self.growing.as_ref() != Some(group) {
-                Detail::ExpiryBurst { count, at, after, before }
-            } else {
-                return None;
-            };
-            Some(Problem::new(shared_name(group), detail))
-        })
+        let groups =
+            self.growing.iter().chain(&self.complete).filter(|group| group.count >= EXPIRY_COUNT_MIN);
+        let (renewed, others): (Vec<_>, Vec<_>) = groups.partition(|group| was_renewed(group));
+        let largest_other = others.into_iter().min_by_key(|group| Reverse(group.count));
+        renewed.into_iter().chain(largest_other).map(expiry)
     }
 }
 
-fn is_burst(group: &TimelineEntry, total: u64) -> bool {
-    group.count >= BURST_COUNT_MIN
-        && group.last_at_unix_ms - group.at_unix_ms <= BURST_MS_MAX
-        && group.count * 100 >= total * BURST_PERCENT_MIN
+fn can_grow(group: &TimelineEntry, now_ms: i64) -> bool {
+    let wait_ms =
+        if group.renewed_count > 0 { RENEWED_GROUP_COMPLETE_AFTER_MS } else { GROUP_COMPLETE_AFTER_MS };
+    now_ms - group.last_at_unix_ms < wait_ms
+}
+
+fn was_renewed(group: &TimelineEntry) -> bool {
+    group.renewed_count >= EXPIRY_COUNT_MIN
+}
+
+fn expiry(group: &TimelineEntry) -> Problem {
+    let count = group.count;
+    let at = date(group.at_unix_ms);
+    let after = group.after.clone();
+    let before = group.before.clone();
+    let detail = if was_renewed(group) {
+        Detail::MassExpiry { count, at, after, before }
+    } else {
+        Detail::ExpiryBurst { count, at, after, before }
+    };
+    Problem::new(shared_name(group), detail)
 }
 
 /// What most leases in the group have in common, or nothing. The machine comes last, because not all members know it.

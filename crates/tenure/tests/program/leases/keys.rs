@@ -24,6 +24,11 @@ fn a_missing_key_leads_to_its_lease() {
     assert_eq!(server.done(&["explain", key, "-o", "name"]).trim(), id);
     assert!(server.done(&["explain", &id]).contains(&format!("\nFirst key: {key}\n")));
     assert_eq!(server.run(&["explain", ""]).0, Some(2));
+    assert!(server.run(&["explain", "k/never"]).2.contains("/consul/kv/"));
+
+    register(&server, key);
+    let text = server.done(&["explain", key]);
+    assert!(text.contains(&format!(" with its revoked lease; see `tenure explain {id}`")), "{text}");
 }
 
 #[test]
