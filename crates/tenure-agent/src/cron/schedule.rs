@@ -33,7 +33,7 @@ pub struct Schedule {
 pub enum ScheduleError {
     /// The text is not a cron expression.
     #[error(
-        "{every:?} is not a schedule: {}; use minute, hour, day, month and weekday, as in \"0 3 * * *\", or an interval such as 5m",
+        "{every:?} is not a schedule: {}; use minute, hour, day, month and weekday, as in \"0 3 * * *\"",
         .why.trim_end_matches('.')
     )]
     Syntax { every: String, why: String },
