@@ -70,7 +70,7 @@ use self::{
     complete::parse,
     document::stored_order,
     items::{Items, assign, each_leaf, find, get, remove},
-    keys::{history_key, overrides_key, set_key, version_key},
+    keys::{forget_key, history_key, overrides_key, set_key, version_key},
 };
 use crate::names;
 
@@ -393,6 +393,8 @@ impl ConfigSet {
 
     /// Removes an item, such as a password, from all versions of the history. Returns how many contained it, and the revision after that. Until
     /// the history before this revision is compacted, the server still returns the old values to requests for old revisions.
+    ///
+    /// If the user may write overrides, this also erases the values of the item's past overrides.
     pub async fn forget(&self, item: &str) -> Result<(usize, i64), ConfigError> {
         let mut count = 0;
         let mut revision = 0;
@@ -412,7 +414,10 @@ impl ConfigSet {
                 }
             }
         }
-        Ok((count, revision))
+        match self.client.delete(Delete::key(forget_key(&self.name, item))).await {
+            Err(error) if !error.is_permission_denied() => Err(error.into()),
+            _ => Ok((count, revision)),
+        }
     }
 
     fn too_large(&self, bytes: usize) -> ConfigError {

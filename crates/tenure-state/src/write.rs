@@ -96,17 +96,22 @@ pub(crate) struct Deleting {
     delete: DeleteRange,
     /// The key to continue with.
     next: Option<Bytes>,
+    /// The number of the last event that [`State::forget_overrides`] has looked at.
+    last_event: u64,
     reply: DeleteReply,
 }
 
 impl Deleting {
     pub(crate) fn new(delete: DeleteRange) -> Deleting {
-        Deleting { delete, next: None, reply: DeleteReply::default() }
+        Deleting { delete, next: None, last_event: 0, reply: DeleteReply::default() }
     }
 
     /// Returns the reply once all keys are deleted.
     pub(crate) fn advance(&mut self, state: &mut State, draft: &mut Draft) -> Option<DeleteReply> {
         let range = &self.delete.range;
+        if !state.forget_overrides(range, &mut self.last_event, draft) {
+            return None;
+        }
         let from = self.next.take();
         let mut records = Vec::new();
         let mut planned = draft.effort;

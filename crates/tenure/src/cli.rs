@@ -43,8 +43,8 @@ pub use cluster::{
 };
 pub use compare::{Compare, Ignored};
 pub use config::{
-    By, Config, ConfigDiff, ConfigEdit, ConfigExport, ConfigGet, ConfigHistory, ConfigImport, ConfigRm, ConfigRollback,
-    ConfigSet, ConfigWatch, Which,
+    By, Config, ConfigDiff, ConfigEdit, ConfigExport, ConfigGet, ConfigHistory, ConfigImport, ConfigRm,
+    ConfigRollback, ConfigSet, ConfigWatch, Which,
 };
 pub use console::Console;
 pub use cron::{Cron, CronLs, CronRun, Missed};

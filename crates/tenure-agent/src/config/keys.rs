@@ -22,6 +22,11 @@ pub fn new_item_key(set: &str, item: &str) -> String {
     overrides_key(set, &format!("{NEW}{item}"))
 }
 
+/// This key never exists. Deleting it erases the values of the item's overrides from the timeline.
+pub(super) fn forget_key(set: &str, item: &str) -> String {
+    overrides_key(set, &format!(".forget/{item}"))
+}
+
 /// The prefix of the versions of a set.
 pub fn history_key(set: &str) -> String {
     format!("/config-history/{set}/")

@@ -10,8 +10,10 @@ use bytes::Bytes;
 use super::run;
 use crate::State;
 use crate::applied::{EventKind, TimelineEvent};
+use crate::effort;
 use crate::ended::override_of;
 use crate::ids::Nanos;
+use crate::key::KeyRange;
 use crate::record::Record;
 use crate::write::Draft;
 
@@ -63,12 +65,39 @@ impl State {
         self.record_event(event, draft);
     }
 
+    /// Call it before a deletion. That of `/config-overrides/SET/.forget/ITEM` erases the recorded values of the item, such as a password.
+    /// Continues after the event `last`, and returns whether it is done.
+    pub(crate) fn forget_overrides(&mut self, deleted: &KeyRange, last: &mut u64, draft: &mut Draft) -> bool {
+        let KeyRange::One(key) = deleted else { return true };
+        let Some((set, rest)) = override_of(key) else { return true };
+        let Some(item) = rest.strip_prefix(b".forget/") else { return true };
+        loop {
+            let Some(event) = self.events_after(*last).next().cloned() else { return true };
+            *last = event.number;
+            let has_item = override_of(&event.key).is_some_and(|(its_set, its_item)| {
+                its_set == set && (is_within(item, its_item) || is_within(its_item, item))
+            });
+            if has_item && event.value.is_some() {
+                self.timeline.erase_value(&event, &mut draft.changes);
+            }
+            draft.effort.spend(effort::of_key(event.bytes() as usize));
+            if draft.effort.is_spent() {
+                return false;
+            }
+        }
+    }
+
     fn had_failed(&self, run: &Record) -> bool {
         match run.value.small() {
             Some(value) => run::has_failed(value),
             None => self.timeline.last_of(&run.key).is_some_and(|event| event.revision >= run.create),
         }
     }
+}
+
+/// The item `db.password` is within itself and within `db`.
+fn is_within(inner: &[u8], outer: &[u8]) -> bool {
+    matches!(inner.strip_prefix(outer), Some([] | [b'.', ..]))
 }
 
 /// `None` also for the key that marks an item as new.

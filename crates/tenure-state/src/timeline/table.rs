@@ -76,6 +76,16 @@ impl Timeline {
         }
     }
 
+    /// `event` must be in the table.
+    pub fn erase_value(&mut self, event: &TimelineEvent, changes: &mut Vec<Change>) {
+        let erased = Arc::new(TimelineEvent { value: None, ..event.clone() });
+        self.classes[event.class()].bytes -= event.bytes() - erased.bytes();
+        self.fingerprint.remove(event.fingerprint());
+        self.fingerprint.add(erased.fingerprint());
+        changes.push(Change::Event(Arc::clone(&erased)));
+        self.events.insert(event.number, erased);
+    }
+
     pub fn range(
         &self,
         numbers: impl RangeBounds<u64>,

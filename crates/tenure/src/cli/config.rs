@@ -201,7 +201,7 @@ Examples:
 pub struct ConfigHistory {
     /// Name of the set
     pub set: String,
-    /// Remove this item from all versions, because it is a secret. The set itself and the recorded overrides keep it
+    /// Remove this item from all versions and past overrides, because it is a secret. The set itself keeps it
     #[arg(long, value_name = "ITEM")]
     pub forget: Option<String>,
     /// List the items that were set with --for and whose time is over

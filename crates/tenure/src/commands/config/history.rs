@@ -9,7 +9,7 @@ use tenure_agent::config::{
 };
 use tenure_client::Client;
 
-use super::{author, names, overrides, print_diff, published};
+use super::{author, names, print_diff, published};
 use crate::{
     cli,
     exit::Failure,
@@ -21,7 +21,6 @@ pub async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -
     let set = ConfigSet::new(client, args.set)?;
     if let Some(item) = args.forget {
         let (count, revision) = set.forget(&item).await?;
-        overrides::warn_if_recorded(client, &set, &item).await;
         if count == 0 {
             return Err(ConfigError::NoItem { set: format!("the history of {}", set.name()), item }.into());
         }

@@ -11,7 +11,7 @@ use tenure_text::show::rough;
 use super::cells;
 use crate::{
     cli,
-    print::{self, Format, Out, date, quoted, shown},
+    print::{self, Format, Out, date, shown},
     view,
 };
 
@@ -31,20 +31,6 @@ pub async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -
     out.flush()?;
     history.gaps.iter().for_each(|gap| print::warn(&gap.text));
     Ok(())
-}
-
-/// `--forget` cannot remove values from the timeline. etcd and older servers have none.
-pub async fn warn_if_recorded(client: &Client, set: &ConfigSet, item: &str) {
-    let Ok(history) = override_history::read(client, set, usize::MAX).await else { return };
-    let contains = |outer: &str, inner: &str| format!("{inner}.").starts_with(&format!("{outer}."));
-    if history.overrides.iter().any(|one| contains(item, &one.item) || contains(&one.item, item)) {
-        let item = shown(item.as_bytes());
-        let set = quoted(set.name().as_bytes());
-        print::warn(&format!(
-            "the timeline keeps the overrides of {item}, also after a compaction; change any secret that \
-             `tenure config history {set} --overrides --show-secrets` shows"
-        ));
-    }
 }
 
 fn row(one: &RecordedOverride) -> Vec<String> {

@@ -115,10 +115,12 @@ fn an_override_creates_its_set_and_stays_in_the_history() {
     let table = config(&server, "history shop --overrides").0;
     assert!(table.contains("ended early  ann") && !table.contains("hunter"), "{table}");
     assert!(config(&server, "history shop --overrides --show-secrets").0.contains("hunter"));
-    for (item, is_recorded) in [("password", true), ("pass", false)] {
+    for (item, is_recorded) in [("pass", true), ("password", false)] {
         config(&server, &format!("set shop {item} other"));
-        let said = config(&server, &format!("history shop --forget {item}")).1;
-        assert_eq!(said.contains("the timeline keeps"), is_recorded, "{said}");
+        config(&server, &format!("history shop --forget {item}"));
+        let said = config(&server, "history shop --overrides --show-secrets").0;
+        assert!(said.contains("ended early  ann"), "{said}");
+        assert_eq!(said.contains("hunter"), is_recorded, "{said}");
     }
 }
 
