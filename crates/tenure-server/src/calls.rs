@@ -6,6 +6,7 @@
 pub(crate) mod caller;
 pub(crate) mod class;
 pub(crate) mod deadline;
+pub(crate) mod disconnect;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
 pub(crate) mod services;

@@ -12,7 +12,9 @@ use tonic::codegen::http::Extensions;
 use tonic::{Code, Request, Status};
 
 use super::class::Class;
+use super::disconnect::{DisconnectGuard, DisconnectTime};
 use crate::driver::missing_permission::MissingPermission;
+use crate::driver::published_status::PublishedStatus;
 use crate::telemetry::audit::{Audit, Entry, Subject, is_refusal};
 use crate::telemetry::clients::{Client, Clients, Origin};
 use crate::telemetry::metrics::grpc::METHODS;
@@ -29,6 +31,8 @@ pub(crate) struct Connection {
     audit: Arc<Audit>,
     /// Nearly all connections have one client, so their calls need not search for it.
     last: Mutex<Option<Connected>>,
+    /// Only connections that renew leases have one.
+    disconnect: OnceLock<DisconnectGuard>,
 }
 
 /// A client, with the connection counted for it.
@@ -49,7 +53,7 @@ impl Connection {
         certificate: Option<Arc<str>>,
         audit: Arc<Audit>,
     ) -> Connection {
-        Connection { address, certificate, audit, last: Mutex::default() }
+        Connection { address, certificate, audit, last: Mutex::default(), disconnect: OnceLock::new() }
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {
@@ -135,6 +139,11 @@ impl Caller {
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.connection.address
+    }
+
+    pub(crate) fn disconnect_time(&self, status: &Arc<PublishedStatus>) -> DisconnectTime {
+        let guard = || DisconnectGuard { time: Arc::default(), published_status: Arc::clone(status) };
+        Arc::clone(&self.connection.disconnect.get_or_init(guard).time)
     }
 
     pub(crate) fn subject(&self) -> MutexGuard<'_, Subject> {

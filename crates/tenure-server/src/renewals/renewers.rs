@@ -12,6 +12,7 @@ use rustc_hash::FxHasher;
 use tenure_state::ids::{LeaseId, Nanos};
 
 use crate::calls::caller::Caller;
+use crate::calls::disconnect::DisconnectTime;
 use crate::driver::published_status::PublishedStatus;
 use crate::telemetry::clients::Clients;
 
@@ -43,12 +44,18 @@ struct Known {
 pub(crate) struct Renewer {
     pub(crate) address: SocketAddr,
     closed: OnceLock<Nanos>,
+    disconnect_time: OnceLock<DisconnectTime>,
 }
 
 impl Renewer {
     /// When the stream was closed, on the lease clock. `None` if it is open.
     pub(crate) fn closed_at(&self) -> Option<Nanos> {
         self.closed.get().copied()
+    }
+
+    /// When its connection was closed. If the connection is unknown, the end of the stream counts.
+    pub(crate) fn disconnected_at(&self) -> Option<Nanos> {
+        self.disconnect_time.get().map_or(self.closed_at(), |time| time.get().copied())
     }
 }
 
@@ -72,7 +79,7 @@ impl Renewers {
     /// A client starts to renew leases.
     pub(crate) fn stream(self: &Arc<Renewers>, address: Option<&ClientAddress>) -> Renewing {
         let stream = |ClientAddress(address): &ClientAddress| {
-            Arc::new(Renewer { address: *address, closed: OnceLock::new() })
+            Arc::new(Renewer { address: *address, closed: OnceLock::new(), disconnect_time: OnceLock::new() })
         };
         Renewing {
             renewers: Arc::clone(self),
@@ -119,6 +126,9 @@ pub(crate) enum RenewedBy {
 
 impl Renewing {
     pub(crate) fn of_caller(mut self, caller: Arc<Caller>, clients: Arc<Clients>) -> Renewing {
+        if let Some(stream) = &self.stream {
+            stream.disconnect_time.get_or_init(|| caller.disconnect_time(&self.renewers.published_status));
+        }
         self.caller = Some((caller, clients));
         self
     }

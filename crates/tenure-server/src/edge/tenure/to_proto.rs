@@ -338,10 +338,10 @@ impl Describer {
     /// What this member remembers of the connection that renewed a lease.
     fn connection(&self, id: LeaseId, renewed_at: Nanos, ended_at: Nanos) -> Option<pb::Connection> {
         let renewer = self.renewers.of(id)?;
-        let closed_at = renewer.closed_at().filter(|at| *at < ended_at);
-        if closed_at.is_some_and(|at| at + RENEWAL_LAG_MAX < renewed_at) {
+        if renewer.closed_at().is_some_and(|at| at + RENEWAL_LAG_MAX < renewed_at) {
             return None;
         }
+        let closed_at = renewer.disconnected_at().filter(|at| *at < ended_at);
         // At least 1, because 0 says that it was open.
         let closed_ms_before =
             closed_at.map_or(0, |at| ended_at.saturating_sub(at.max(renewed_at)).as_millis().max(1));

@@ -136,3 +136,16 @@ async fn the_connection_that_renews_a_lease_is_known_and_remembered() {
     let closed = connection(watch.until(2, State::Expired).await);
     assert!(closed.address == address && closed.closed_ms_before > 0, "{closed:?}");
 }
+
+#[tokio::test]
+async fn a_client_that_ends_its_stream_of_renewals_is_still_connected() {
+    let served = Served::start().await;
+    let mut watch = Watch::start(&served).await;
+    let mut client = etcd::lease_client::LeaseClient::new(served.connect().await);
+    client.lease_grant(etcd::LeaseGrantRequest { id: 1, ttl: 2 }).await.expect("a lease");
+    let requests = tokio_stream::once(etcd::LeaseKeepAliveRequest { id: 1 });
+    let mut answers = client.lease_keep_alive(requests).await.expect("a stream").into_inner();
+    while within(answers.message()).await.expect("no error").is_some() {}
+    let end = watch.until(1, State::Expired).await.end.expect("it has ended");
+    assert_eq!(end.connection.expect("it is remembered").closed_ms_before, 0);
+}
