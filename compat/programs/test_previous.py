@@ -80,7 +80,8 @@ def helps(program: Path, *words: str) -> Iterator[tuple[str, str]]:
 
 def test_each_command_keeps_its_flags(old: Path, new: Path) -> None:
     def flags(program: Path) -> set[str]:
-        pattern = re.compile(r"^ +(?:(-\w), )?(--[\w-]+)|\[alias(?:es)?: ([^]]+)]", re.MULTILINE)
+        # With any other indentation, it is a wrapped sentence or example.
+        pattern = re.compile(r"^  (?:(-\w), | {4})(--[\w-]+)|\[alias(?:es)?: ([^]]+)]", re.MULTILINE)
         found = set()
         for name, text in helps(program):
             found |= {f"{name} {flag}" for all in pattern.findall(text) for flag in all}
@@ -89,7 +90,8 @@ def test_each_command_keeps_its_flags(old: Path, new: Path) -> None:
             found |= {f"{name} {flag}" for flag in re.findall(r"--[\w-]+", named)}
         return found
 
-    assert not flags(old) - flags(new)
+    missing = sorted(flags(old) - flags(new))
+    assert not missing
 
 
 def compared(pattern: str) -> list[re.Match[str]]:

@@ -91,6 +91,7 @@ api GET /api/v1/nodes # after e668221
 api GET /api/v1/caches # after e668221
 api GET /api/v1/consul-sessions # after e668221
 api GET /api/v1/events # after 540c66fa, shape
+api GET /api/v1/problems # after 540c66fa, shape
 api PUT /api/v1/cluster/leader '{"member":"n1"}'
 api GET /api/v1/cluster/backup '' --output backup
 server snapshot status backup -o json # shape

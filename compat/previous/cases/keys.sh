@@ -2,6 +2,7 @@
 # Keys, transactions, watches and leases.
 # variants: table json yaml name
 cluster # setup
+tenure problems # after 540c66fa
 tenure put a 1
 tenure put a 2 --prev-kv
 printf 'two\nlines' | tenure put dir/b
