@@ -30,14 +30,14 @@ pub enum JobNotice {
     Finished,
     /// The job does not run for this time, because it is too late.
     Missed { time: i64 },
-    /// The job does not run for this time, because an earlier run continues; see [`Job::no_overlap`](super::Job::no_overlap).
-    Skipped { time: i64 },
-    /// The runner of this run has lost its lease. This runner has recorded that.
-    LostRun { time: i64, host: String },
     /// The clock of this machine is wrong, so the job uses that of the cluster.
     WrongClock { ahead_s: i64 },
     /// The job's key contains a time in the future. Unless `is_ignored`, this runner leaves the job to the one that wrote it.
     FutureTime { time: i64, is_ignored: bool },
+    /// The job does not run for this time, because an earlier run continues; see [`Job::no_overlap`](super::Job::no_overlap).
+    Skipped { time: i64 },
+    /// The runner of this run has lost its lease. This runner has recorded that.
+    LostRun { time: i64, host: String },
 }
 
 impl fmt::Display for JobNotice {
