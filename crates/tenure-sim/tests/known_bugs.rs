@@ -87,7 +87,7 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 
 #[test]
 fn finds_a_wrong_result_of_a_renewal_that_passes_a_long_entry() {
-    finds(Bug::ForecastNotCapped, 183, &["L1"]);
+    finds(Bug::ForecastNotCapped, 75, &["L1"]);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn finds_a_read_that_a_minority_has_confirmed() {
 
 #[test]
 fn finds_a_read_of_a_leader_that_is_deposed() {
-    finds(Bug::ReadUnconfirmed, 1, &["K1", "K5", "L15"]);
+    finds(Bug::ReadUnconfirmed, 29, &["K1", "K5", "L15"]);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn finds_members_that_differ_and_go_on() {
 
 #[test]
 fn finds_a_member_that_forgets_who_the_members_are() {
-    finds(Bug::CommitForgotten, 23, &["K1", "K2", "K7", "L10", "M1", "liveness"]);
+    finds(Bug::CommitForgotten, 130, &["K1", "K2", "K7", "L10", "M1", "liveness"]);
 }
 
 #[test]
@@ -265,8 +265,8 @@ fn finds_a_lock_holder_that_counts_its_lease_from_the_response() {
 
 #[test]
 fn finds_a_lock_holder_that_takes_its_token_from_the_header() {
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 20, &["L5"]);
-    finds_in(Workload::Locks, Bug::TokenFromHeader, 5, &["L24"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 23, &["L5"]);
+    finds_in(Workload::Locks, Bug::TokenFromHeader, 23, &["L24"]);
 }
 
 #[test]
@@ -321,7 +321,7 @@ fn finds_a_renewal_without_the_secret() {
 
 #[test]
 fn finds_a_grace_period_that_counts_as_time_left() {
-    finds_in(Workload::Caches, Bug::GraceCountsAsTime, 1, &["L26"]);
+    finds_in(Workload::Caches, Bug::GraceCountsAsTime, 2, &["L26"]);
 }
 
 #[test]
