@@ -210,7 +210,7 @@ test('the line numbers follow the text', async (t) => {
 
 test('a deleted set is restored, and its history has the override that ended with it', async (t) => {
   await publish('gone', { level: 'info' });
-  await cluster.json('config', 'set', 'gone', 'level', 'verbose', '--for', '1h');
+  await cluster.json('config', 'set', 'gone', 'level', 'verbose', '--for', '1h', '--create');
   await cluster.json('config', 'rm', 'gone');
   const page = await open(t, agent, 'config');
   await press(page, 'Restore gone');

@@ -42,8 +42,8 @@ test('leases that expire together are one entry, which opens in pages, and a pro
 });
 
 test('filters are in the URL, and secrets are masked', async (t) => {
-  await cluster.json('config', 'set', 'shop', 'password', 'hunter2', '--for', '1h');
-  await cluster.json('config', 'set', 'blog', 'workers', '8', '--for', '1h');
+  await cluster.json('config', 'set', 'shop', 'password', 'hunter2', '--for', '1h', '--create');
+  await cluster.json('config', 'set', 'blog', 'workers', '8', '--for', '1h', '--create');
   const page = await open(t, agent, 'events', { timezoneId: 'Asia/Shanghai' });
   await follow(page, 'Configuration');
   await gone(entry(page, 'expired'));

@@ -85,7 +85,7 @@ test('events and the explanations of keys stay text', async (t) => {
   await cluster.json('lease', 'revoke', id, '--reason', `because ${RAW}`);
   await cluster.grant('--on', `gone${RAW}`);
   await cluster.json('lock', 'break', `gone${RAW}`, '--reason', `stuck ${RAW}`);
-  await cluster.json('config', 'set', 'gone', 'banner', RAW, '--for', '1h');
+  await cluster.json('config', 'set', 'gone', 'banner', RAW, '--for', '1h', '--create');
   const page = await open(t, agent);
   for (const other of ['中文', 'English']) {
     await go(page, 'events?name=gone');

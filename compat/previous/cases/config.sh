@@ -8,6 +8,7 @@ tenure config set shop extends common --author ann
 tenure config set shop workers 4 --author ann
 tenure config set shop workers 9 --for 1h --author ann --note sale
 tenure config set shop banner on --for 1h --author ann
+tenure config set missing a 1 --for 1h # fails
 tenure config ls
 tenure config get shop
 tenure config get shop workers

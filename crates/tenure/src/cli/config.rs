@@ -121,7 +121,7 @@ Examples:
   tenure config set shop extends common    # adds the items of the set common
   tenure config set shop motd < motd.txt   # reads the value from standard input")]
 pub struct ConfigSet {
-    /// Name of the set. It is created if it does not exist
+    /// Name of the set. It is created if it does not exist; with --for, that needs --create
     pub set: String,
     /// Name of the item
     pub item: String,
@@ -131,6 +131,9 @@ pub struct ConfigSet {
     /// Override or create the item for this time
     #[arg(long = "for", value_name = "TIME", value_parser = duration::parse_ttl)]
     pub time: Option<Duration>,
+    /// With --for, create the set if it does not exist
+    #[arg(long, requires = "time")]
+    pub create: bool,
     #[command(flatten)]
     pub by: By,
 }

@@ -23,7 +23,7 @@ fn the_table_has_the_newest_last_and_masks_secrets() {
     let server = Server::start();
     let id = revoke_key(&server, "k/\x1b[2J");
     server.done(&["config", "set", "shop", "password", "old"]);
-    server.done(&["config", "set", "shop", "password", "hunter2", "--for", "1h"]);
+    server.done(&["config", "set", "shop", "password", "hunter2", "--for", "1h", "--create"]);
     let table = server.done(&["events", "--since", "1 hour ago", "--kind", "revoked,override"]);
     let [_, revoked, set] = table.lines().collect::<Vec<_>>()[..] else { panic!("{table}") };
     assert!(revoked.contains(&format!(r"lease {id} with key k/\u{{1b}}[2J was revoked")), "{table}");

@@ -13,13 +13,13 @@ use crate::{
     cli,
     duration::show,
     exit::Failure,
-    input,
+    hint, input,
     print::{self, Format, Out, quoted, shown},
     view,
 };
 
 pub async fn set(client: &Client, args: cli::ConfigSet, out: &mut Out) -> Result<()> {
-    let cli::ConfigSet { set, item, value, time, by } = args;
+    let cli::ConfigSet { set, item, value, time, create, by } = args;
     let set = ConfigSet::new(client, set)?;
     let text = match value {
         Some(value) => value,
@@ -31,7 +31,10 @@ pub async fn set(client: &Client, args: cli::ConfigSet, out: &mut Out) -> Result
         Ok((complete, order)) => (Some(complete), order),
         Err(ConfigError::Client(error)) => return Err(error.into()),
         // It is created, or this change may repair it.
-        Err(_) if is_new_set || time.is_none() => (None, Order::default()),
+        Err(_) if (is_new_set && create) || time.is_none() => (None, Order::default()),
+        Err(error) if is_new_set && out.is_terminal() => {
+            return Err(hint::print_with(&error.into(), "to create it, add --create"));
+        }
         Err(error) => return Err(error.into()),
     };
     let old = before.as_ref().map(Complete::items).unwrap_or_default();

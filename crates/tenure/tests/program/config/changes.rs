@@ -108,8 +108,10 @@ fn a_new_type_and_an_override_that_outlasts_a_rollback_cause_warnings() {
 #[test]
 fn an_override_creates_its_set_and_stays_in_the_history() {
     let server = Server::start();
-    assert_eq!(server.fails(&["config", "set", "shop", "extends", "a", "--for", "1h"]).0, 2);
-    assert!(config(&server, "set shop password hunter --for 1h --author ann").1.contains("is a new set"));
+    assert_eq!(server.fails(&["config", "set", "shop", "extends", "a", "--for", "1h", "--create"]).0, 2);
+    assert!(
+        config(&server, "set shop password hunter --for 1h --create --author ann").1.contains("is a new set")
+    );
     assert_eq!(config(&server, "get shop password").0, "hunter\n");
     config(&server, "rm shop password --override");
     let table = config(&server, "history shop --overrides").0;

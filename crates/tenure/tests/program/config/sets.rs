@@ -96,7 +96,8 @@ fn an_override_lasts_as_long_as_its_lease() {
     assert_eq!(config(&["get", "shop", "log.level"]), "warn\n");
 
     for (arguments, code, why) in [
-        (&["history", "none", "--overrides"][..], 3, "there is no configuration set none"),
+        (&["set", "none", "colour", "red", "--for", "1m"][..], 3, "there is no configuration set none"),
+        (&["history", "none", "--overrides"], 3, "there is no configuration set none"),
         (&["rm", "shop", "log.level", "--override"], 3, "log.level of shop has no override"),
     ] {
         assert_eq!(server.fails(&[&["config"], arguments].concat()), (code, format!("error: {why}\n")));
