@@ -4,8 +4,9 @@ import json
 import socket
 from pathlib import Path
 
-import schemathesis_hook
 import yaml
+
+import schemathesis_hook
 from websites import Website
 
 # The agent answers 501 for features of Consul that it lacks, and 503 above its limits. A check in the hook decides about 500.
