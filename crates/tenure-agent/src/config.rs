@@ -394,7 +394,7 @@ impl ConfigSet {
     /// Removes an item, such as a password, from all versions of the history. Returns how many contained it, and the revision after that. Until
     /// the history before this revision is compacted, the server still returns the old values to requests for old revisions.
     ///
-    /// If the user may write overrides, this also erases the values of the item's past overrides.
+    /// It includes [`ConfigSet::forget_overrides`]. Call that too, to learn whether the user may do so.
     pub async fn forget(&self, item: &str) -> Result<(usize, i64), ConfigError> {
         let mut count = 0;
         let mut revision = 0;
@@ -414,9 +414,17 @@ impl ConfigSet {
                 }
             }
         }
+        self.forget_overrides(item).await?;
+        Ok((count, revision))
+    }
+
+    /// Erases the values of the item's past overrides from the timeline. Returns the current revision, or `None` if the user may not
+    /// write overrides.
+    pub async fn forget_overrides(&self, item: &str) -> Result<Option<i64>, ConfigError> {
         match self.client.delete(Delete::key(forget_key(&self.name, item))).await {
-            Err(error) if !error.is_permission_denied() => Err(error.into()),
-            _ => Ok((count, revision)),
+            Ok(done) => Ok(Some(done.header.map_or(0, |header| header.revision))),
+            Err(error) if error.is_permission_denied() => Ok(None),
+            Err(error) => Err(error.into()),
         }
     }
 

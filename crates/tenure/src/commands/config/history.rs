@@ -7,6 +7,7 @@ use tenure_agent::config::{
     ConfigError, ConfigSet, DirectEdit, Document, HistoryEntry, Order,
     items::{diff, leaves},
 };
+use tenure_agent::reports::override_history;
 use tenure_client::Client;
 
 use super::{author, names, print_diff, published};
@@ -20,19 +21,7 @@ use crate::{
 pub async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -> Result<()> {
     let set = ConfigSet::new(client, args.set)?;
     if let Some(item) = args.forget {
-        let (count, revision) = set.forget(&item).await?;
-        if count == 0 {
-            return Err(ConfigError::NoItem { set: format!("the history of {}", set.name()), item }.into());
-        }
-        match out.format() {
-            Format::Table => out.line(&format!("removed {item} from {count} versions"))?,
-            Format::Name => out.line(&item)?,
-            Format::Json | Format::Yaml => out.document(&view::Forgotten::new(&item, count, revision))?,
-        }
-        print::note(&format!(
-            "requests for old revisions still return it until you run `tenure compact {revision}`, and backups keep it"
-        ));
-        return Ok(());
+        return forget(client, &set, item, out).await;
     }
     let versions = set.history_entries().await?;
     if versions.is_empty() {
@@ -74,6 +63,42 @@ pub async fn history(client: &Client, args: cli::ConfigHistory, out: &mut Out) -
     Ok(())
 }
 
+async fn forget(client: &Client, set: &ConfigSet, item: String, out: &mut Out) -> Result<()> {
+    let value_count = override_value_count(client, set).await?;
+    let erased_at = set.forget_overrides(&item).await?;
+    if erased_at.is_none() {
+        print::warn("past overrides keep their values, because this user may not write the set's overrides");
+    }
+    let erased_count = value_count.saturating_sub(override_value_count(client, set).await?);
+    let (count, revision) = set.forget(&item).await?;
+    if count == 0 && erased_count == 0 {
+        return Err(ConfigError::NoItem { set: format!("the history of {}", set.name()), item }.into());
+    }
+    let revision = revision.max(erased_at.unwrap_or(0));
+    match out.format() {
+        Format::Table => out.line(&format!("removed {item} from {count} versions"))?,
+        Format::Name => out.line(&item)?,
+        Format::Json | Format::Yaml => out.document(&view::Forgotten::new(&item, count, revision))?,
+    }
+    if erased_count > 0 {
+        print::note(&format!("erased the values of {erased_count} past overrides"));
+    }
+    print::note(&format!(
+        "requests for old revisions still return it until you run `tenure compact {revision}`, and backups keep it"
+    ));
+    Ok(())
+}
+
+/// How many overrides have their value in the timeline.
+async fn override_value_count(client: &Client, set: &ConfigSet) -> Result<usize> {
+    match override_history::read(client, set, usize::MAX).await {
+        Ok(history) => Ok(history.overrides.iter().filter(|one| one.value.is_some()).count()),
+        Err(ConfigError::Client(error)) if !error.needs_upgrade() => Err(error.into()),
+        // The cluster has no timeline, or the set has no history.
+        Err(_) => Ok(0),
+    }
+}
+
 fn changed(old: &Document, new: &Document) -> String {
     let names = names(&diff(&old.items, &new.items));
     match (names.is_empty(), new.reorders(old)) {
@@ -88,7 +113,7 @@ fn changed(old: &Document, new: &Document) -> String {
 pub async fn roll_back(client: &Client, args: cli::ConfigRollback, out: &mut Out) -> Result<()> {
     let cli::ConfigRollback { set, version, by } = args;
     let set = ConfigSet::new(client, set)?;
-    let kept_order = set.own_document().await.is_ok_and(|(own, _)| own.order.is_kept());
+    let kept_order = current_order(&set).await?.is_kept();
     published(&set, set.roll_back(version, &author(by).of_rollback(version)).await?, out)?;
     out.flush()?;
     // The rollback has succeeded, so a failed read must not change the exit code.
@@ -120,7 +145,7 @@ pub async fn show_diff(client: &Client, args: cli::ConfigDiff, out: &mut Out) ->
     let (previous, new) = match edit {
         Some(edit) => {
             warn_of(&set, &edit);
-            let order = set.own_document().await.map_or(Order::default(), |(own, _)| own.order);
+            let order = current_order(&set).await?;
             (edit.after_version, edit.items.unwrap_or_default().map(|items| Document::new(items, order)))
         }
         None => {
@@ -138,6 +163,14 @@ pub async fn show_diff(client: &Client, args: cli::ConfigDiff, out: &mut Out) ->
         print::note("the order of the items has changed; `tenure config get SET --at VERSION` shows it");
     }
     print_diff(&diff(&old.items, &new.items), out)
+}
+
+async fn current_order(set: &ConfigSet) -> Result<Order> {
+    match set.own_document().await {
+        Ok((own, _)) => Ok(own.order),
+        Err(ConfigError::NoSet(_) | ConfigError::Damaged { .. }) => Ok(Order::default()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The warning is on standard error, because scripts take each row of the history for a version.

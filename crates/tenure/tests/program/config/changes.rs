@@ -127,6 +127,27 @@ fn an_override_creates_its_set_and_stays_in_the_history() {
 }
 
 #[test]
+fn a_forgotten_override_stays_erased_after_a_restart() {
+    let mut server = Server::start();
+    config(&server, "set shop password hunter --for 1h --create");
+    config(&server, "rm shop password --override");
+    assert!(config(&server, "history shop --forget password").1.contains("values of 1 past"));
+    server.restart();
+    let table = config(&server, "history shop --overrides --show-secrets").0;
+    assert!(table.contains("ended early") && !table.contains("hunter"), "{table}");
+    assert_eq!(server.fails(&["config", "history", "shop", "--forget=password"]).0, 3);
+}
+
+#[test]
+fn a_user_who_cannot_erase_past_overrides_is_warned() {
+    let server = Server::start_with(&["--bcrypt-cost=4"]);
+    config(&server, "set shop password hunter");
+    server.add_users(&["/config/", "/config-history/"]);
+    let (code, _, said) = server.user("ann").run(&["config", "history", "shop", "--forget=password"]);
+    assert!(code == Some(0) && said.contains("past overrides keep their values"), "{said}");
+}
+
+#[test]
 fn a_removed_set_is_reported_listed_and_restored() {
     let server = Server::start_any();
     server.allow(&["--list=config"]);
