@@ -12,6 +12,7 @@ use tenure_replica::timeline::{Cursor, Event, Filter, Kind, Scan, Slice};
 use tenure_state::ids::HistoryId;
 use tenure_state::timeline::{Gap, GapCause};
 use tokio::sync::SemaphorePermit;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tonic::{Response, Status};
 
@@ -69,6 +70,8 @@ async fn head(ctx: &Context, query: &Query) -> Result<(Header, Box<Slice>), Stat
 }
 
 async fn slice(ctx: &Context, scan: Scan, filter: &Arc<Filter>) -> Result<Slice, Status> {
+    // The main loop can answer before this task waits. A long scan would then keep the thread from renewals.
+    yield_now().await;
     let (_, slice) =
         ctx.handle.timeline(scan, filter, Consistency::Serializable).await.map_err(errors::failure)?;
     Ok(*slice)
