@@ -126,6 +126,7 @@ pub struct Filter {
     /// The lease whose ID is the text of `name`. Its events match `name` too.
     pub named_lease: LeaseId,
     pub lease: LeaseId,
+    pub key: Bytes,
     pub key_prefix: Bytes,
     /// Keys with these prefixes count as keys that the user may not read.
     pub hidden_prefixes: Vec<Bytes>,
@@ -139,6 +140,7 @@ impl Filter {
             name: NamePart::default(),
             named_lease: LeaseId::NONE,
             lease: LeaseId::NONE,
+            key: Bytes::new(),
             key_prefix: Bytes::new(),
             hidden_prefixes: Vec::new(),
         }

@@ -115,7 +115,7 @@ impl<'a> Selector<'a> {
     }
 
     fn matches(&mut self, event: &Event) -> bool {
-        let Filter { name, named_lease, lease: asked, key_prefix, .. } = self.filter;
+        let Filter { name, named_lease, lease: asked, key, key_prefix, .. } = self.filter;
         // As in lists of leases, a hidden lease appears only if the request names it, or the user may read one of its keys.
         if let Some(SeenLease { lease, is_hidden: true }) = &event.lease
             && event.kind.is_of_lease()
@@ -124,7 +124,8 @@ impl<'a> Selector<'a> {
         {
             return false;
         }
-        (key_prefix.is_empty() || keys(event).any(|key| key.starts_with(key_prefix)))
+        (key.is_empty() || keys(event).any(|its| its == key))
+            && (key_prefix.is_empty() || keys(event).any(|key| key.starts_with(key_prefix)))
             && (name.is_empty() || self.has_name(event))
     }
 

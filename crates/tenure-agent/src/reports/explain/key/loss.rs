@@ -7,9 +7,6 @@ use tenure_text::show::date;
 
 use crate::reports::explain::lateness::ENDS;
 
-/// The server selects by prefix, so the leases of longer keys count too.
-const EVENTS_MAX: u32 = 200;
-
 /// The end of a lease that deleted a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -20,13 +17,13 @@ pub struct Loss {
     pub lease_id: String,
 }
 
-/// `None` does not prove that the key was never lost, because the timeline and this search are bounded.
+/// `None` does not prove that the key was never lost, because the timeline is bounded.
 pub async fn last(client: &Client, key: &Bytes) -> Result<Option<Loss>, ClientError> {
     let request = ListEventsRequest {
-        key_prefix: key.clone(),
+        key: key.clone(),
         kinds: ENDS.map(str::to_owned).into(),
         ungrouped: true,
-        limit: EVENTS_MAX,
+        limit: 1,
         ..ListEventsRequest::default()
     };
     let page = match client.list_events(request).await {

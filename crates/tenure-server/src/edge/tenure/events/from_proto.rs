@@ -69,6 +69,7 @@ fn filter(request: pb::ListEventsRequest, now_unix_ms: u64) -> Result<Filter, St
         named_lease: u64::from_str_radix(&request.name, 16)
             .map_or(LeaseId::NONE, |id| LeaseId(id.cast_signed())),
         lease: LeaseId(request.lease),
+        key: request.key,
         key_prefix: request.key_prefix,
         hidden_prefixes: request.hidden_prefixes,
     })
