@@ -74,7 +74,7 @@ final class DeferredWork {
 
     /** Keeps the lock after the method has returned, until the task starts or {@link #release} is called. */
     HeldLock keep() {
-        HeldLock held = original.reenter();
+        HeldLock held = AnnotatedWork.handOver(original);
         kept.set(held);
         held.coverWork(() -> {});
         return held;
@@ -126,7 +126,7 @@ final class DeferredWork {
     /** An outer method or a transaction can still hold the lock, and wait for the task. */
     private @Nullable HeldLock reenterIfHeld() {
         try {
-            return original.reenter();
+            return AnnotatedWork.handOver(original);
         } catch (LockLostException e) {
             return null;
         }

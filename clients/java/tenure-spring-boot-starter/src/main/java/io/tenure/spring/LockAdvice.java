@@ -6,7 +6,6 @@ import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.internal.runtime.Arguments;
 import java.time.Duration;
-import java.util.Arrays;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
@@ -50,7 +49,7 @@ final class LockAdvice implements MethodInterceptor, SmartInitializingSingleton 
         }
         LockedMethod method = requireNonNull(methods.find(call.getMethod(), requireNonNull(call.getThis()).getClass()));
         Duration wait = method.waitFor(properties.obtain().lock().waitFor());
-        LockedCall locked = new LockedCall(method, client(), method.names(call, beans), Arrays.asList(call.getArguments()), wait);
+        LockedCall locked = new LockedCall(method, client(), method.names(call, beans), wait);
         return locked.acquireAndRun(() -> new DeferredWork(locked).cover(call.proceed()));
     }
 

@@ -27,14 +27,10 @@ final class LockedCall {
 
     final LockedMethod method;
     final ThreadLock lock;
-    private final List<String> names;
-    private final List<?> arguments;
     private final Duration wait;
 
-    LockedCall(LockedMethod method, Tenure tenure, List<String> names, List<?> arguments, Duration wait) {
+    LockedCall(LockedMethod method, Tenure tenure, List<String> names, Duration wait) {
         this.method = method;
-        this.names = names;
-        this.arguments = arguments;
         this.wait = wait;
         lock = method.lock(tenure, names);
     }
@@ -79,7 +75,7 @@ final class LockedCall {
         try (release; HeldLock held = lock.held().reenter()) {
             held.coverWork();
             if (HAS_HIBERNATE && method.reloadsEntities() && lock.holdCount() == 1) {
-                LoadedEntities.reload(names, arguments);
+                LoadedEntities.reload(held);
             }
             return run(work, held);
         }

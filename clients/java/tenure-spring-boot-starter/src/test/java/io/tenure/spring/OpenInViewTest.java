@@ -3,6 +3,8 @@ package io.tenure.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.HeldLock;
+import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import jakarta.persistence.AttributeConverter;
 import jakarta.persistence.CascadeType;
@@ -39,19 +41,20 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
-import java.util.stream.LongStream;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
 import java.util.stream.Stream;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
 import org.hibernate.SessionFactory;
-import org.hibernate.annotations.BatchSize;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.BeforeEach;
-import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.TestFactory;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -70,8 +73,12 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /** Entities from before a lock are current under it. Each test is one request with open-in-view, and plain SQL is the previous holder. */
 class OpenInViewTest {
+    private static final Executor NEW_THREAD = task -> new Thread(task).start();
+
     @AutoClose
     private static final TenureServer SERVER = TenureServer.start();
+
+    private static final Tenure OTHER_CLIENT = Applications.client(SERVER);
 
     @AutoClose("shutdown")
     private static final EmbeddedDatabase DATABASE =
@@ -120,14 +127,6 @@ class OpenInViewTest {
         @Id long id;
         int amount;
         @ManyToOne Cart cart;
-    }
-
-    @Entity(name = "Folder")
-    static class Folder {
-        @Id long id;
-        int size;
-        @ManyToOne Folder parent;
-        @OneToMany(mappedBy = "parent", fetch = FetchType.EAGER) @BatchSize(size = 500) List<Folder> children;
     }
 
     @Entity(name = "Account")
@@ -205,7 +204,29 @@ class OpenInViewTest {
         }
 
         @TenureLock("lines/#{#name}")
-        void step(String name, Object argument) {}
+        void step(String name, Runnable work) {
+            work.run();
+        }
+
+        @TenureLock(value = "lines/#{#name}", shared = true)
+        void share(String name, Runnable work) {
+            work.run();
+        }
+
+        @TenureLock({"cart", "lines/#{#name}"})
+        void stepInCart(String name, Runnable work) {
+            work.run();
+        }
+
+        @TenureLock("lines/#{#name}")
+        Callable<Object> later(String name, Runnable work) {
+            return Executors.callable(work);
+        }
+
+        @TenureLock(value = "lines/#{#name}", untilComplete = true)
+        CompletableFuture<Void> inBackground(String name, Runnable work) {
+            return CompletableFuture.runAsync(work, NEW_THREAD);
+        }
 
         @TenureLock(value = "cart", reloadEntities = false)
         void withoutReload() {}
@@ -243,10 +264,11 @@ class OpenInViewTest {
         TransactionSynchronizationManager.unbindResource(FACTORY);
     }
 
-    /** The client must close before its server. */
+    /** The clients must close before their server. */
     @AfterAll
     static void closeApplication() {
         CONTEXT.close();
+        OTHER_CLIENT.close();
     }
 
     private void commitUnderLock(Runnable work) {
@@ -419,96 +441,118 @@ class OpenInViewTest {
         assertThat(statistics.getPrepareStatementCount()).isLessThan(20);
     }
 
-    @Test
-    void aLongLoopReloadsOnlyRelatedEntities() {
-        sql.execute("insert into folder (id, size, parent_id) select x, 0, nullif(10, x) from system_range(10, 1000)");
-        Folder root = entities.find(Folder.class, 10L);
-        root.children.stream().limit(12).forEach(child -> locks.step("any", child));
-        List<Folder> folders = Stream.of(20L, 21L, 22L).map(id -> entities.find(Folder.class, id)).toList();
-        sql.execute("update folder set size = 1; update cart set total = 5");
-        var statistics = FACTORY.unwrap(SessionFactory.class).getStatistics();
-        statistics.clear();
-        locks.step("any", folders.get(0));
-        locks.step("any", List.of(21L));
-        locks.step("folder-22", null);
-        assertThat(folders).allMatch(folder -> folder.size == 1);
-        assertThat(List.of(root.size, cart.total)).containsExactly(1, 5);
-        assertThat(statistics.getEntityLoadCount()).isLessThan(20);
+    /** Loads many lines, and runs the first steps of a loop. No lock's name has the ID of a line. */
+    private List<Line> startLongLoop() {
+        sql.execute("insert into line (id, amount, cart_id) select x, 0, 1 from system_range(4, 1000)");
+        List<Line> lines = entities.createQuery("from Line", Line.class).getResultList();
+        for (int i = 0; i < 12; i++) {
+            locks.step("ann", () -> {});
+        }
+        return lines;
     }
 
-    /** Uses up the budget for full reloads. There are too many carts for any of them to count as shared. */
-    private void startLongLoop() {
-        sql.execute("""
-                insert into cart (id, total) select x, 0 from system_range(10, 20);
-                insert into line (id, amount, cart_id) select x, 0, 10 + mod(x, 10) from system_range(10, 1010)""");
-        entities.createQuery("from Line", Line.class).getResultList();
-        List.of(cart.tags, cart.steps, cart.counts).forEach(Hibernate::initialize);
-        for (int i = 0; i < 11; i++) {
-            locks.run(() -> {});
+    private void pay() {
+        sql.execute("update line set amount = 1 where id = 500");
+    }
+
+    private void payInOtherClient(String name) {
+        try (HeldLock held = OTHER_CLIENT.lock("lines/" + name).acquireAsync().join()) {
+            held.check();
+            pay();
         }
     }
 
-    @TestFactory
-    Stream<DynamicTest> aLongLoopNeverOverwritesWhatItSkipped() {
-        startLongLoop();
-        Map<String, Runnable> changes = Map.of(
-                "update cart set total = total + 1", () -> cart.total++,
-                "update cart set city = 'Rome'", () -> cart.note = "mine",
-                "update cart set seen = '2020-01-01'", () -> cart.seen = cart.seen.plusSeconds(60),
-                "update cart_counts set counts = 1", () -> cart.counts.merge("a", 1, Integer::sum),
-                "update cart_steps set steps = 'theirs'", () -> cart.steps.add(0, "mine"),
-                "update cart_tags set tags = 'theirs'", () -> cart.tags = new HashSet<>(cart.tags),
-                "update line set amount = 1 where id = 10", () -> entities.remove(entities.find(Line.class, 10L)));
-        return changes.keySet().stream().sorted().map(theirs -> DynamicTest.dynamicTest(theirs, () -> {
-            entities.clear();
-            cart = entities.createQuery("from Line where id < 100 order by id", Line.class).getResultList().get(0).cart;
-            List.of(cart.tags, cart.steps, cart.counts).forEach(Hibernate::initialize);
-            sql.execute(theirs);
-            assertThatThrownBy(() -> commitUnderLock(changes.get(theirs)))
-                    .isInstanceOf(OptimisticLockingFailureException.class).hasMessageContaining("long loop");
-        }));
+    private void assertPaid() {
+        assertThat(entities.find(Line.class, 500L).amount).as("a stale line would be paid twice").isEqualTo(1);
     }
 
     @Test
-    void aLongLoopWritesWhatItSkippedIfNothingIsLost() {
+    void aLongLoopNeverPaysTwice() {
         startLongLoop();
-        sql.execute("insert into cart_tags (cart_id, tags) values (1, 'theirs'); update cart_counts set counts = 5 where counts_key = 'b'");
-        for (int i = 0; i < 3; i++) {
-            commitUnderLock(() -> {
-                cart.total++;
-                cart.seen = Instant.ofEpochSecond(cart.total, 123_456_789);
-                cart.tags.add("tag" + cart.total);
-                cart.note = "step " + cart.total;
-                sql.update("update cart set note = ?", cart.note);
-                cart.steps.add("step");
-                cart.counts.merge("a", 1, Integer::sum);
-            });
+        payInOtherClient("bob");
+        locks.step("ann", () -> {});
+        locks.stepInCart("bob", this::assertPaid);
+    }
+
+    @Test
+    void aLongLoopSeesAnotherThread() {
+        startLongLoop();
+        CompletableFuture.runAsync(() -> locks.step("ann", this::pay), NEW_THREAD).join();
+        locks.step("ann", this::assertPaid);
+    }
+
+    @Test
+    void aLongLoopSeesAHolderFromBeforeItsReload() {
+        HeldLock held = OTHER_CLIENT.lock("lines/bob").acquireAsync().join();
+        startLongLoop();
+        pay();
+        held.close();
+        locks.step("bob", this::assertPaid);
+    }
+
+    @Test
+    void aLongLoopSeesAHolderThatIsStillThere() {
+        startLongLoop();
+        try (HeldLock held = OTHER_CLIENT.lock("lines/bob").shared().acquireAsync().join()) {
+            held.check();
+            pay();
+            locks.share("bob", this::assertPaid);
         }
-        assertThat(stored("tags", "cart_tags")).containsExactly("old", "tag1", "tag2", "tag3", "theirs");
-        assertThat(stored("counts_key, counts", "cart_counts")).containsExactly("a 3", "b 5");
-        commitUnderLock(() -> entities.remove(entities.find(Line.class, 10L)));
     }
 
     @Test
-    void aLongLoopChecksEachWriteOnce() {
+    void aLongLoopSeesAHolderBeforeItsUpgrade() {
         startLongLoop();
+        locks.share("bob", () -> {
+            CompletableFuture.runAsync(() -> locks.share("bob", this::pay), NEW_THREAD).join();
+            locks.step("bob", this::assertPaid);
+        });
+    }
+
+    @Test
+    void aLongLoopSeesItsReturnedTask() {
+        startLongLoop();
+        locks.step("ann", () -> CompletableFuture.runAsync(new FutureTask<>(locks.later("ann", this::pay)), NEW_THREAD).join());
+        locks.step("ann", this::assertPaid);
+    }
+
+    @Test
+    void aLongLoopSeesItsReturnedFuture() {
+        startLongLoop();
+        locks.inBackground("ann", this::pay).join();
+        locks.step("ann", this::assertPaid);
+    }
+
+    @Test
+    void aLongLoopReloadsAfterACompaction() {
+        startLongLoop();
+        payInOtherClient("bob");
+        SERVER.run("compact", Long.toString(OTHER_CLIENT.put("any", "value")));
+        locks.step("bob", this::assertPaid);
+    }
+
+    @Test
+    void aLongLoopRepeatsAFailedReload() {
+        startLongLoop();
+        Line line = entities.find(Line.class, 500L);
+        line.amount = 2;
+        payInOtherClient("ann");
+        assertThatThrownBy(() -> locks.step("ann", () -> {})).isInstanceOf(OptimisticLockingFailureException.class);
+        line.amount = 0;
+        locks.step("ann", this::assertPaid);
+    }
+
+    @Test
+    void aLongLoopWithoutContentionReadsFewRows() {
         var statistics = FACTORY.unwrap(SessionFactory.class).getStatistics();
         statistics.clear();
-        transaction.executeWithoutResult(status -> LongStream.range(10, 40).forEach(id -> {
-            locks.step("no-such-id-" + (5000 + id), null);
-            entities.find(Line.class, id).amount++;
-            entities.createQuery("select count(*) from Account", Long.class).getSingleResult();
-        }));
-        assertThat(stored("sum(amount)", "line")).containsExactly("30");
-        assertThat(statistics.getEntityLoadCount()).isEqualTo(30);
-    }
-
-    @Test
-    void aLaterReloadDoesNotHideAChangeToAStaleValue() {
-        startLongLoop();
-        sql.execute("update cart set seen = '2020-01-01'");
-        locks.run(() -> cart.seen = cart.seen.plusSeconds(60));
-        assertThatThrownBy(() -> locks.step("any", cart)).isInstanceOf(OptimisticLockingFailureException.class);
+        List<Line> lines = startLongLoop();
+        List<Line> some = lines.subList(0, 50);
+        some.forEach(line -> locks.step("line-" + line.id, () -> {}));
+        some.forEach(line -> locks.run(() -> {}));
+        transaction.executeWithoutResult(status -> some.forEach(line -> locks.stepInCart("line-" + line.id, () -> {})));
+        // The query and the first call read all lines. On a busy machine, a replay that times out adds a reload.
+        assertThat(statistics.getEntityLoadCount()).isLessThan(6L * lines.size());
     }
 
     @Test

@@ -25,6 +25,7 @@ final class Acquisition {
     private static final long CLEANUP_WAIT_MAX = 200 * MILLISECOND;
 
     final Core core;
+    final Session session;
     final Hold hold;
     final LockSpec spec;
     /** Completes when the caller begins to leave the queue. */
@@ -32,7 +33,6 @@ final class Acquisition {
     /** When a lock with a limit is lost. */
     volatile long expiresAt;
 
-    private final Session session;
     private final LocalQueues.QueueSlot slot;
     private @Nullable Claim claim;
     private CompletableFuture<?> entry = Futures.done();

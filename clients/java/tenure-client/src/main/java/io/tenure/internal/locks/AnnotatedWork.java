@@ -3,7 +3,6 @@ package io.tenure.internal.locks;
 import io.tenure.HeldLock;
 import io.tenure.Subscription;
 import io.tenure.ThreadLock;
-import java.util.Collections;
 
 /** What the modules for Spring need to run work under a lock, beyond the public API. */
 public final class AnnotatedWork {
@@ -26,8 +25,14 @@ public final class AnnotatedWork {
         return lock instanceof JavaLock && !((JavaLock) lock).heldParts().isEmpty();
     }
 
+    /** Returns a new handle, for work that continues on another thread. */
+    public static HeldLock handOver(HeldLock held) {
+        CombinedLock.partsOf(held).forEach(part -> part.acquisition.claim().mayHideOtherHolders.set(true));
+        return held.reenter();
+    }
+
     /** Locks with a handle that another thread got from this view. The calling thread must hold none of the names. */
     public static void adopt(ThreadLock lock, HeldLock held) {
-        ((JavaLock) lock).adopt(held instanceof CombinedLock ? ((CombinedLock) held).parts : Collections.singletonList((LockHandle) held));
+        ((JavaLock) lock).adopt(CombinedLock.partsOf(held));
     }
 }

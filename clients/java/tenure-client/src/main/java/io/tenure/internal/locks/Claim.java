@@ -28,6 +28,7 @@ import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Function;
 import java.util.function.IntToLongFunction;
 import java.util.stream.Collectors;
@@ -56,6 +57,10 @@ final class Claim {
     long token;
     /** How many permits were left for later claims when this one entered. */
     long freePermitCount;
+    /** Says that no other key was in the queues when this claim entered. It is false if that is unknown. */
+    boolean enteredAlone;
+    /** Is set when the claim is upgraded or passed to another thread. {@link LockHistory} then cannot tell who has used the lock. */
+    final AtomicBoolean mayHideOtherHolders = new AtomicBoolean();
 
     private final boolean entersWithId;
     private boolean wasTurnedAway;
@@ -95,6 +100,7 @@ final class Claim {
                 return enterAfterRefusal(permits, response);
             }
             token = response.getHeader().getRevision();
+            enteredAlone = foundNoKeys(response);
             return positionFromLatest(response);
         });
     }
@@ -156,11 +162,14 @@ final class Claim {
         if (blocked != null) {
             return completedFuture(blocked);
         }
-        boolean isFirst = response.getResponsesList().stream().allMatch(op -> op.getResponseRange().getKvsCount() == 0);
-        if (isFirst) {
+        if (foundNoKeys(response)) {
             return completedFuture(holding(response));
         }
         return spec.isShared() ? positionAmongReaders() : readWholeQueue();
+    }
+
+    private static boolean foundNoKeys(TxnResponse response) {
+        return response.getResponsesList().stream().allMatch(op -> op.getResponseRange().getKvsCount() == 0);
     }
 
     /** Usually, all claims are shared. The server can check that, so that N readers do not each read N keys. */

@@ -11,6 +11,7 @@ import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -23,11 +24,15 @@ import org.jspecify.annotations.Nullable;
 /** The handle for a lock whose names a thread has acquired in several calls. It is held while all these parts are held. */
 final class CombinedLock implements HeldLock {
     private final String name;
-    final List<LockHandle> parts;
+    private final List<LockHandle> parts;
 
     CombinedLock(String name, List<LockHandle> parts) {
         this.name = name;
         this.parts = parts;
+    }
+
+    static List<LockHandle> partsOf(HeldLock held) {
+        return held instanceof CombinedLock ? ((CombinedLock) held).parts : Collections.singletonList((LockHandle) held);
     }
 
     @Override

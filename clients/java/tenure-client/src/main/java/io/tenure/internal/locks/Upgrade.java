@@ -24,6 +24,7 @@ final class Upgrade {
     private Upgrade() {}
 
     static CompletableFuture<Void> run(Claim claim, ByteString name) {
+        claim.mayHideOtherHolders.set(true);
         return attempt(claim, name, ATTEMPTS_MAX);
     }
 

@@ -8,8 +8,6 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Set;
-import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.collection.spi.PersistentIdentifierBag;
@@ -92,30 +90,6 @@ final class CollectionMerge {
         boolean bothPutAKey = collection instanceof Map
                 && merged.stream().map(row -> row.identity.get(0)).distinct().count() < merged.size();
         return bothChangedAValue || isReordered || bothPutAKey;
-    }
-
-    /** Returns whether a flush without a merge would lose a stored change. Hibernate writes only the changed rows of a set or map. */
-    boolean wouldOverwrite() {
-        boolean writesOnlyChanges = (collection instanceof Set || collection instanceof Map) && !current.isEmpty();
-        return wasUpdated() && (!writesOnlyChanges || hasConflict());
-    }
-
-    private boolean wasUpdated() {
-        if (persister.isOneToMany()) {
-            // The flush has already inserted this session's new entities, maybe with their foreign keys.
-            return minus(stored, loaded).stream().anyMatch(row -> row.element != null && !values.isWrittenByTransaction(row.element));
-        } else if (loaded.size() != stored.size()) {
-            return true;
-        } else if (IntStream.range(0, loaded.size()).allMatch(i -> isStoredAs(loaded.get(i), stored.get(i)))) {
-            return false;
-        }
-        List<Row> missing = minus(loaded, stored);
-        return isIndexedList() || minus(stored, loaded).stream().anyMatch(row -> missing.stream().noneMatch(old -> isStoredAs(old, row)));
-    }
-
-    private boolean isStoredAs(Row written, Row read) {
-        return Objects.equals(written.identity.get(0), read.identity.get(0))
-                && !new FieldMerge(values, name, elementType(), written.element, written.element, read.element).wasUpdated();
     }
 
     /** Keeps the collection and its unchanged elements, because the application may have references to them. */

@@ -9,11 +9,9 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.stream.Stream;
 import org.hibernate.LockMode;
-import org.hibernate.annotations.DynamicUpdate;
 import org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
-import org.hibernate.engine.spi.Status;
 import org.hibernate.event.spi.EventType;
 import org.hibernate.event.spi.PostLoadEvent;
 import org.hibernate.event.spi.PostLoadEventListener;
@@ -32,7 +30,7 @@ final class EntityMerge {
     private final EntityEntry entry;
     private final EntityPersister persister;
     /** By their position in Hibernate's arrays of values. */
-    private final Map<Integer, FieldMerge> fields;
+    private final Map<Integer, FieldMerge> fields = new LinkedHashMap<>();
     private final List<CollectionMerge> collections;
     private final boolean isDeleted;
     private final boolean isStale;
@@ -45,27 +43,6 @@ final class EntityMerge {
         entry = session.getPersistenceContextInternal().getEntry(entity);
         persister = entry.getPersister();
         isDeleted = copy == null;
-        fields = readFields(values, entity, copies, copy);
-        // A new version with an old collection would defeat the optimistic check.
-        boolean readsAll = !values.isPartial() || hasNewVersion();
-        collections = leaves().filter(field -> readsAll || !ReloadBudget.isLarge(field.loaded())).flatMap(CollectionMerge::of).toList();
-        isStale = leaves().anyMatch(FieldMerge::isStale) || collections.stream().anyMatch(CollectionMerge::isStale);
-    }
-
-    /** Returns a field whose stored value would be lost if Hibernate updated or deleted the row without a merge. */
-    static Optional<String> findOverwrittenField(Values values, Object entity, SessionImplementor copies, Object copy) {
-        EntityEntry entry = values.session().getPersistenceContextInternal().getEntry(entity);
-        boolean[] isUpdatable = entry.getPersister().getPropertyUpdateability();
-        boolean writesAll = entry.getStatus() == Status.DELETED || !entity.getClass().isAnnotationPresent(DynamicUpdate.class);
-        return readFields(values, entity, copies, copy).entrySet().stream().filter(field -> isUpdatable[field.getKey()])
-                .map(Map.Entry::getValue).filter(field -> (writesAll || field.isPending()) && field.wouldOverwrite())
-                .map(FieldMerge::name).findFirst();
-    }
-
-    private static Map<Integer, FieldMerge> readFields(Values values, Object entity, SessionImplementor copies, @Nullable Object copy) {
-        SessionImplementor session = values.session();
-        EntityPersister persister = session.getPersistenceContextInternal().getEntry(entity).getPersister();
-        Map<Integer, FieldMerge> fields = new LinkedHashMap<>();
         Object[] current = persister.getValues(entity);
         Object[] loaded = loadedValues(session, entity);
         Object[] stored = copy == null ? loaded : loadedValues(copies, copy);
@@ -77,14 +54,14 @@ final class EntityMerge {
                 fields.put(i, new FieldMerge(values, name, persister.getPropertyTypes()[i], loaded[i], current[i], value));
             }
         }
-        return fields;
+        collections = leaves().flatMap(CollectionMerge::of).toList();
+        isStale = leaves().anyMatch(FieldMerge::isStale) || collections.stream().anyMatch(CollectionMerge::isStale);
     }
 
     /** Hibernate keeps no loaded values for an immutable entity. */
-    private static Object[] loadedValues(SessionImplementor owner, Object instance) {
-        EntityEntry entry = owner.getPersistenceContextInternal().getEntry(instance);
-        Object[] loaded = entry.getLoadedState();
-        return loaded != null ? loaded : entry.getPersister().getValues(instance);
+    private Object[] loadedValues(SessionImplementor owner, Object instance) {
+        Object[] loaded = owner.getPersistenceContextInternal().getEntry(instance).getLoadedState();
+        return loaded != null ? loaded : persister.getValues(instance);
     }
 
     /** Hibernate has placeholders for lazy fields, and for foreign keys that no field maps. */
@@ -105,17 +82,11 @@ final class EntityMerge {
         if (isPending && (isDeleted || hasNewVersion())) {
             throw conflict(isDeleted ? "deleted" : "changed");
         }
-        Optional<String> field = Stream.concat(leaves().filter(this::hasConflict).map(FieldMerge::name),
+        Optional<String> field = Stream.concat(leaves().filter(FieldMerge::hasConflict).map(FieldMerge::name),
                 collections.stream().filter(CollectionMerge::hasConflict).map(collection -> collection.name)).findFirst();
         if (field.isPresent()) {
             throw conflict("changed the field " + field.get() + " of");
         }
-    }
-
-    /** If the last reload skipped the entity, a locked method may have computed the pending value from a stale one. */
-    private boolean hasConflict(FieldMerge field) {
-        return field.hasConflict()
-                || (field.isPending() && field.wouldOverwrite() && SkippedEntities.of(session).mayHaveStaleFields(entity));
     }
 
     private OptimisticLockingFailureException conflict(String action) {

@@ -4,10 +4,6 @@ import java.math.BigDecimal;
 import java.math.RoundingMode;
 import java.sql.Blob;
 import java.sql.Clob;
-import java.time.Duration;
-import java.time.Instant;
-import java.time.LocalDateTime;
-import java.time.ZoneOffset;
 import java.time.temporal.ChronoField;
 import java.time.temporal.TemporalAccessor;
 import java.util.Calendar;
@@ -41,23 +37,10 @@ record FieldMerge(Values values, String name, Type type, @Nullable Object loaded
         return hasParts() ? parts().flatMap(FieldMerge::leaves) : Stream.of(this);
     }
 
-    /** A pending timestamp, such as a last visit, wins. */
+    /** Equal numbers conflict too, because two increments have the same result. */
     boolean hasConflict() {
-        return isPending() && wouldOverwrite() && timestamp(stored) == null;
-    }
-
-    /**
-     * Returns whether writing the current value would lose an update. Equal numbers count, because two increments have the same result.
-     * Other equal values do not, because applications repeat their own SQL updates in the entity.
-     */
-    boolean wouldOverwrite() {
-        return leaves().anyMatch(field -> field.wasUpdated()
-                && (field.current instanceof Number || !values.areSame(field.type, field.current, field.stored)));
-    }
-
-    /** Returns whether the field is stale because someone has written another value. */
-    boolean wasUpdated() {
-        return leaves().anyMatch(field -> field.isStale() && !field.mayDifferWithoutUpdate());
+        return isStale() && isPending() && !mayDifferWithoutUpdate()
+                && (current instanceof Number || !values.areSame(type, current, stored));
     }
 
     /** Databases round the timestamps and decimals that this session has written, and some types cannot be compared. */
@@ -65,28 +48,11 @@ record FieldMerge(Values values, String name, Type type, @Nullable Object loaded
         if (loaded instanceof BigDecimal exact && stored instanceof BigDecimal rounded) {
             return exact.setScale(rounded.scale(), RoundingMode.HALF_UP).compareTo(rounded) == 0;
         }
-        Instant written = timestamp(loaded);
-        Instant read = timestamp(stored);
-        if (written != null && read != null) {
-            return Duration.between(written, read).abs().toSeconds() == 0;
-        }
-        return loaded instanceof Blob || loaded instanceof Clob || !values.areSame(type, loaded, values.deepCopy(type, loaded));
-    }
-
-    /** Returns null for other values. Local times count as UTC. */
-    @SuppressWarnings("JavaUtilDate") // The subclasses in java.sql do not support toInstant.
-    private static @Nullable Instant timestamp(@Nullable Object value) {
-        if (value instanceof Date date) {
-            return Instant.ofEpochMilli(date.getTime());
-        } else if (value instanceof Calendar calendar) {
-            return calendar.toInstant();
-        } else if (value instanceof LocalDateTime local) {
-            return local.toInstant(ZoneOffset.UTC);
-        } else if (value instanceof TemporalAccessor time && time.isSupported(ChronoField.NANO_OF_SECOND)) {
-            return time.isSupported(ChronoField.INSTANT_SECONDS) ? Instant.from(time)
-                    : Instant.EPOCH.plusNanos(time.getLong(ChronoField.NANO_OF_DAY));
-        }
-        return null;
+        boolean isTimestamp = stored instanceof Date || stored instanceof Calendar
+                || (stored instanceof TemporalAccessor time && time.isSupported(ChronoField.NANO_OF_SECOND));
+        boolean isComparable = !(loaded instanceof Blob || loaded instanceof Clob)
+                && values.areSame(type, loaded, values.deepCopy(type, loaded));
+        return isTimestamp || !isComparable;
     }
 
     /** Returns the value for the entity. It changes a mutable embedded object in place. */

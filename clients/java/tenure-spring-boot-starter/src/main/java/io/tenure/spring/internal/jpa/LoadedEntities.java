@@ -1,11 +1,11 @@
 package io.tenure.spring.internal.jpa;
 
+import io.tenure.HeldLock;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.stream.Stream;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.hibernate.Hibernate;
@@ -34,43 +34,23 @@ public final class LoadedEntities {
     private LoadedEntities() {}
 
     /** Throws an {@link OptimisticLockingFailureException} if a pending change would overwrite someone else's change. */
-    public static void reload(List<String> lockNames, List<?> arguments) {
+    public static void reload(HeldLock held) {
         for (SessionImplementor session : Sessions.ofThread()) {
-            if (canReload(session)) {
-                reload(session, lockNames, arguments);
+            if (session.getPersistenceContextInternal().getNumberOfManagedEntities() == 0 || !canReload(session)) {
+                continue;
+            }
+            if (IS_SUPPORTED) {
+                Reloads.runIfNeeded(session, held, () -> reloadAll(session));
+            } else if (!HAS_WARNED.getAndSet(true)) {
+                LOG.warn("@TenureLock cannot reload entities from before the lock, so updates can be lost; use Hibernate 6.4 or later");
             }
         }
     }
 
-    private static void reload(SessionImplementor session, List<String> lockNames, List<?> arguments) {
-        PersistenceContext context = session.getPersistenceContextInternal();
-        if (context.getNumberOfManagedEntities() == 0) {
-            SkippedEntities.recordFullReload(session);
-            return;
-        } else if (!IS_SUPPORTED) {
-            warnOnce("@TenureLock cannot reload entities from before the lock, so updates can be lost; use Hibernate 6.4 or later");
-            return;
-        }
-        ReloadBudget budget = ReloadBudget.of(session);
-        boolean isPartial = !budget.trySpend(context);
-        Map<EntityPersister, List<Object>> entities;
-        if (isPartial) {
-            warnOnce("@TenureLock is called in a loop with many loaded entities, so it reloads only those related to the call, such as "
-                    + lockNames + "; loop over IDs, load entities under the lock, and flush and clear the EntityManager after each step");
-            entities = reloadable(context, RelatedEntities.find(session, lockNames, arguments, budget.sharedEntities()));
-        } else {
-            entities = reloadable(context, Stream.of(context.reentrantSafeEntityEntries()).map(Map.Entry::getKey).toList());
-            budget.findSharedEntities(entities.values());
-        }
+    private static void reloadAll(SessionImplementor session) {
+        Map<EntityPersister, List<Object>> entities = reloadable(session.getPersistenceContextInternal());
         if (!entities.isEmpty()) {
-            Values values = new Values(session, isPartial);
-            apply(session, Sessions.withTemporary(session, copies -> compareWithDatabase(values, copies, entities)));
-        }
-        if (isPartial) {
-            WriteCheck.install(session.getFactory());
-            SkippedEntities.recordPartialReload(session, entities.values());
-        } else {
-            SkippedEntities.recordFullReload(session);
+            apply(session, Sessions.withTemporary(session, copies -> compareWithDatabase(new Values(session), copies, entities)));
         }
     }
 
@@ -89,12 +69,6 @@ public final class LoadedEntities {
         merges.forEach(EntityMerge::callPostLoad);
     }
 
-    private static void warnOnce(String message) {
-        if (!HAS_WARNED.getAndSet(true)) {
-            LOG.warn(message);
-        }
-    }
-
     /** Entity listeners must not use their session. A failed transaction saves nothing, and the database may refuse its queries. */
     private static boolean canReload(SessionImplementor session) {
         PersistenceContext context = session.getPersistenceContextInternal();
@@ -104,10 +78,11 @@ public final class LoadedEntities {
 
     /** Omits entities whose insertion or deletion is pending, and those that an earlier reload did not find. */
     @SuppressWarnings("ReferenceEquality") // A new entity can have the ID of a deleted one.
-    private static Map<EntityPersister, List<Object>> reloadable(PersistenceContext context, List<Object> managed) {
+    private static Map<EntityPersister, List<Object>> reloadable(PersistenceContext context) {
         Map<EntityPersister, List<Object>> entities = new LinkedHashMap<>();
-        for (Object entity : managed) {
-            EntityEntry entry = context.getEntry(entity);
+        for (Map.Entry<Object, EntityEntry> managed : context.reentrantSafeEntityEntries()) {
+            Object entity = managed.getKey();
+            EntityEntry entry = managed.getValue();
             // Hibernate does not track changes to a read-only entity, so a reload would undo them. Another transaction may save them.
             Status tracked = entry.getPersister().isMutable() ? Status.MANAGED : Status.READ_ONLY;
             boolean isStored = entry.isExistsInDatabase() && entry.getStatus() == tracked;
@@ -122,13 +97,11 @@ public final class LoadedEntities {
         PersistenceContext context = values.session().getPersistenceContextInternal();
         List<EntityMerge> merges = new ArrayList<>();
         entities.forEach((persister, group) -> {
-            if (!values.isPartial()) {
-                // This loads the copies in batches, so that `findCopy` needs no query.
-                List<Object> ids = group.stream().map(context::getEntry).map(Sessions::copyId).toList();
-                copies.byMultipleIds(persister.getEntityName()).multiLoad(ids);
-            }
+            // This loads the copies in batches, so that `findCopy` needs no query.
+            List<Object> ids = group.stream().map(context::getEntry).map(Sessions::copyId).toList();
+            copies.byMultipleIds(persister.getEntityName()).multiLoad(ids);
             for (Object entity : group) {
-                Object copy = Sessions.findCopy(copies, context.getEntry(entity), values.isPartial());
+                Object copy = Sessions.findCopy(copies, context.getEntry(entity));
                 merges.add(new EntityMerge(values, entity, (SessionImplementor) copies, copy));
             }
         });

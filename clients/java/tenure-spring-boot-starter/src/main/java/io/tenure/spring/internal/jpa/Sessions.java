@@ -52,11 +52,10 @@ final class Sessions {
         });
     }
 
-    /** Returns null if the row was deleted. A partial reload omits eager associations, which could load all entities of a loop again. */
-    static @Nullable Object findCopy(Session copies, EntityEntry entry, boolean isPartial) {
+    /** Returns null if the row was deleted. */
+    static @Nullable Object findCopy(Session copies, EntityEntry entry) {
         Class<?> type = entry.getPersister().getMappedClass();
-        Map<String, Object> hints = isPartial ? Map.of("jakarta.persistence.fetchgraph", copies.createEntityGraph(type)) : Map.of();
-        return Hibernate.unproxy(copies.find(type, copyId(entry), hints));
+        return Hibernate.unproxy(copies.find(type, copyId(entry)));
     }
 
     static Object copyId(EntityEntry entry) {

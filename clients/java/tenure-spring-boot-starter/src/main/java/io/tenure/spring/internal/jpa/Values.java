@@ -10,8 +10,6 @@ import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.stream.IntStream;
 import org.hibernate.Hibernate;
-import org.hibernate.LockMode;
-import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.proxy.HibernateProxy;
@@ -24,12 +22,8 @@ import org.hibernate.type.descriptor.converter.spi.BasicValueConverter;
 import org.hibernate.type.descriptor.java.spi.FormatMapperBasedJavaType;
 import org.jspecify.annotations.Nullable;
 
-/**
- * Compares the values of entities and of their copies from another session, and moves values into the application's session.
- *
- * @param isPartial whether the reload is {@linkplain ReloadBudget partial}; its copies do not show which associations are eager
- */
-record Values(SessionImplementor session, boolean isPartial) {
+/** Compares the values of entities and of their copies from another session, and moves values into the application's session. */
+record Values(SessionImplementor session) {
     /** Each of the others cancels one element with an equal key. */
     static <T> List<T> minus(List<T> elements, List<T> others, Function<T, Object> key) {
         Map<Object, Integer> counts = new HashMap<>();
@@ -71,19 +65,12 @@ record Values(SessionImplementor session, boolean isPartial) {
             String name = type instanceof EntityType entity ? entity.getAssociatedEntityName() : persisterOf(value).getEntityName();
             Object id = idOf(value);
             Type idType = persisterOf(value).getIdentifierType();
-            boolean isEager = isPartial || Hibernate.isInitialized(value);
+            boolean isEager = Hibernate.isInitialized(value);
             return session.internalLoad(name, idType.isComponentType() ? adopt(idType, id) : id, isEager, false);
         } else if (type instanceof CompositeType embedded) {
             return embedded.replacePropertyValues(deepCopy(type, value), mapParts(embedded, value, this::adopt), session);
         }
         return deepCopy(type, value);
-    }
-
-    /** Returns whether the open transaction has inserted or updated the row of a copy. */
-    boolean isWrittenByTransaction(Object copy) {
-        PersistenceContext context = session.getPersistenceContextInternal();
-        Object entity = context.getEntity(session.generateEntityKey(idOf(copy), persisterOf(copy)));
-        return entity != null && context.getEntry(entity).getLockMode() == LockMode.WRITE;
     }
 
     @Nullable Object deepCopy(Type type, @Nullable Object value) {
