@@ -10,8 +10,9 @@ use crate::harness::{Cluster, Endpoints, Random, say, wait_for, without_strace_a
 
 const STEP_PAUSE: Duration = Duration::from_secs(1);
 
-/// Number of entries: more than a leader keeps in its log for a member that does not receive them.
-const MISSED: i64 = 12_000;
+/// Number of entries: more than a leader keeps in its log for a member that does not receive them. The leader keeps 10,000. The
+/// socket of a paused member also accepts 64 messages, each with up to one entry for each of the 64 writers.
+const MISSED: i64 = 16_000;
 
 /// Leases with this TTL must survive a pause of three times the TTL.
 const SHORT: Duration = Duration::from_secs(3);
