@@ -50,8 +50,8 @@ fn toml_keeps_a_table_before_a_value() {
     let json = r#"{"rules":{"/staff/**":{"role":"a\nb","and":{}},"/**":"public"},"l":[{"z":{"y":1},"a":[]}],"\u007f\n":1.0,
         "t":{"z":{},"":[{"y":{"x":1},"b":2,"a":[{}]},{}]}}"#;
     import(&server, "shop --format json --keep-order", json);
-    import(&server, "copy --format toml --keep-order", &config(&server, "export shop --format toml").0);
-    assert_eq!(config(&server, "export copy --format json"), config(&server, "export shop --format json"));
+    import(&server, "common --format toml --keep-order", &config(&server, "export shop --format toml").0);
+    assert_eq!(config(&server, "export common --format json"), config(&server, "export shop --format json"));
 }
 
 #[test]
