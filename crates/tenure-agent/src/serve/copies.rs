@@ -3,6 +3,7 @@
 
 pub(super) mod catalog;
 pub(super) mod changes;
+pub(super) mod history;
 pub(super) mod index;
 pub(super) mod leader_poll;
 pub(super) mod problems;

@@ -7,7 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use tenure_client::CacheUpdate;
+use serde::{Deserialize, Serialize};
+use tenure_client::{CacheUpdate, mvccpb::KeyValue};
 
 use super::{
     check_state::CheckState,
@@ -24,6 +25,49 @@ pub struct Change {
     pub is_removed: bool,
     /// The field `checks` of its value. Only the agent asks for it.
     pub(crate) checks: Option<Vec<CheckState>>,
+    /// Only the agent asks for them.
+    pub(crate) revisions: Revisions,
+}
+
+#[cfg(feature = "serve")]
+impl Change {
+    pub(crate) fn removal(instance: Instance) -> Change {
+        Change { instance, is_removed: true, checks: None, revisions: Revisions::default() }
+    }
+
+    /// An instance whose record has the health of the worst of these checks.
+    pub(crate) fn checked(mut instance: Instance, checks: Vec<CheckState>) -> Change {
+        let worst = checks.iter().rev().max_by_key(|check| check.status).cloned().unwrap_or_default();
+        (instance.record.health, instance.record.output) =
+            super::outcome::Outcome::new(worst.status.into(), &worst.output).encode();
+        Change { instance, is_removed: false, checks: Some(checks), revisions: Revisions::default() }
+    }
+}
+
+/// When the key of an instance was created and last written. Both are 0 if that is unknown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Revisions {
+    pub(crate) create: i64,
+    pub(crate) modify: i64,
+}
+
+/// What has happened in the cluster, even if it has changed no instance. The agent computes its indexes from this.
+#[derive(Default)]
+pub(crate) struct Causes {
+    pub(crate) instances: KeyChanges,
+    pub(crate) maintenance: KeyChanges,
+    /// The leases of instances that have become late (true), or have recovered.
+    pub(crate) leases: BTreeSet<(i64, bool)>,
+}
+
+/// The updates of a cache, without their values.
+#[derive(Default)]
+pub(crate) struct KeyChanges {
+    /// Each key with its revision.
+    pub(crate) written: Vec<(Bytes, i64)>,
+    pub(crate) may_have_deletions: bool,
+    /// The revision of the cache at the last update.
+    pub(crate) revision: i64,
 }
 
 /// What has changed in the cluster.
@@ -31,6 +75,8 @@ pub struct Change {
 pub(super) struct Updates {
     pub(super) instances: CacheUpdate,
     pub(super) maintenance: CacheUpdate,
+    /// Of the caches of `instances` and `maintenance`.
+    pub(super) revisions: (i64, i64),
     /// The leases that have become late, or are no longer late.
     pub(super) leases: BTreeSet<i64>,
 }
@@ -43,6 +89,8 @@ pub(super) struct Reported {
     reasons: BTreeMap<String, String>,
     /// Whether a change of a single check counts, even if the [`Instance`] is the same.
     has_checks: bool,
+    /// Only with `has_checks`.
+    pub(super) causes: Causes,
 }
 
 /// What an instance is built from. It takes a fraction of the memory, because it shares the value with the cache.
@@ -50,8 +98,23 @@ pub(super) struct Reported {
 struct Stored {
     lease: i64,
     value: Bytes,
+    revisions: Revisions,
     is_late: bool,
     maintenance: Option<Box<str>>,
+}
+
+impl Revisions {
+    pub(super) fn of(kv: &KeyValue) -> Revisions {
+        Revisions { create: kv.create_revision, modify: kv.mod_revision }
+    }
+}
+
+impl KeyChanges {
+    pub(crate) fn add(&mut self, update: &CacheUpdate, revision: i64) {
+        self.written.extend(update.written.iter().map(|kv| (kv.key.clone(), kv.mod_revision)));
+        self.may_have_deletions |= update.is_complete || !update.deleted.is_empty();
+        self.revision = revision;
+    }
 }
 
 impl Stored {
@@ -60,7 +123,8 @@ impl Stored {
         let Value { record, checks, .. } = Value::decode(&self.value, &name.id);
         let instance =
             Instance::new(name, record, self.maintenance.as_deref().map(str::to_owned), self.is_late);
-        Change { instance, is_removed: false, checks: checks.filter(|_| has_checks) }
+        let revisions = if has_checks { self.revisions } else { Revisions::default() };
+        Change { instance, is_removed: false, checks: checks.filter(|_| has_checks), revisions }
     }
 }
 
@@ -71,6 +135,9 @@ impl Reported {
 
     /// Returns the changes, removals last.
     pub(super) fn update(&mut self, updates: Updates, is_late: impl Fn(i64) -> bool) -> Vec<Change> {
+        if self.has_checks {
+            self.note_causes(&updates, &is_late);
+        }
         let mut names = self.update_reasons(updates.maintenance);
         for lease in updates.leases {
             let attached = self.by_lease.range((lease, String::new())..).take_while(|(of, _)| *of == lease);
@@ -86,9 +153,16 @@ impl Reported {
         touched.extend(deleted.iter().filter_map(|key| Some((name_of(key, INSTANCES)?, None))));
         for kv in written {
             let Some(name) = name_of(&kv.key, INSTANCES) else { continue };
+            let revisions = Revisions::of(&kv);
             touched.insert(
                 name,
-                Some(Stored { lease: kv.lease, value: kv.value, is_late: false, maintenance: None }),
+                Some(Stored {
+                    lease: kv.lease,
+                    value: kv.value,
+                    revisions,
+                    is_late: false,
+                    maintenance: None,
+                }),
             );
         }
 
@@ -96,6 +170,22 @@ impl Reported {
             touched.into_iter().filter_map(|(name, stored)| self.replace(name, stored, &is_late)).collect();
         changes.sort_by_key(|change| change.is_removed);
         changes
+    }
+
+    /// Whether the instances of a lease were reported as late. `None` if it has none.
+    pub(super) fn shows_late(&self, lease: i64) -> Option<bool> {
+        let (of, name) = self.by_lease.range((lease, String::new())..).next()?;
+        (*of == lease).then(|| self.instances[name].is_late)
+    }
+
+    fn note_causes(&mut self, updates: &Updates, is_late: impl Fn(i64) -> bool) {
+        self.causes.instances.add(&updates.instances, updates.revisions.0);
+        self.causes.maintenance.add(&updates.maintenance, updates.revisions.1);
+        for &lease in &updates.leases {
+            if self.shows_late(lease) == Some(!is_late(lease)) {
+                self.causes.leases.insert((lease, is_late(lease)));
+            }
+        }
     }
 
     /// Returns the names whose maintenance may have changed.
@@ -145,8 +235,6 @@ fn name_of(key: &[u8], prefix: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-
-    use tenure_client::mvccpb::KeyValue;
 
     use super::*;
 

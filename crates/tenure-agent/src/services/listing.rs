@@ -6,16 +6,16 @@ use tenure_client::{Answer, Cache, CacheFollower, Client, ClientError, Get, KeyR
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
-    changes::{Change, Reported, Updates},
+    changes::{Change, Reported, Revisions, Updates},
     instance::{INSTANCES, Instance, InstanceName, MAINTENANCE, NameError, State, check_name},
     late::{self, Late},
     value::Value,
 };
 
 /// The keys of one service, or of all.
-struct Prefixes {
-    instances: String,
-    maintenance: String,
+pub(crate) struct Prefixes {
+    pub(crate) instances: String,
+    pub(crate) maintenance: String,
 }
 
 impl Prefixes {
@@ -45,7 +45,7 @@ pub(crate) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<C
 /// A list of instances that is kept up to date; see [`Services::follow`](super::Services::follow).
 #[must_use = "dropping it stops the updates"]
 pub struct Follower {
-    prefixes: Prefixes,
+    pub(crate) prefixes: Prefixes,
     instances: Cache,
     maintenance: Cache,
     late: watch::Sender<Late>,
@@ -55,7 +55,7 @@ pub struct Follower {
     seen: (i64, i64),
     /// `None` until [`Follower::changes`] is called.
     tracker: Option<Tracker>,
-    /// Whether [`Follower::changes`] reports single checks.
+    /// Whether [`Follower::changes`] reports single checks and revisions, and collects their causes.
     pub(crate) has_checks: bool,
     _task: JoinSet<()>,
 }
@@ -140,18 +140,20 @@ impl Follower {
     /// If the future is dropped, no change is lost. Calls of [`Follower::changed`] have no effect on this method.
     pub async fn changes(&mut self) -> Vec<Change> {
         let is_first = self.tracker.is_none();
-        let tracker = self.tracker.get_or_insert_with(|| Tracker {
-            instances: self.instances.follow(),
-            maintenance: self.maintenance.follow(),
-            late: self.late.subscribe(),
-            reported: Reported::new(self.has_checks),
-        });
         loop {
+            // They are read first, so that the updates have all changes up to them.
+            let revisions = self.revisions().await;
+            let tracker = self.tracker.get_or_insert_with(|| Tracker {
+                instances: self.instances.follow(),
+                maintenance: self.maintenance.follow(),
+                late: self.late.subscribe(),
+                reported: Reported::new(self.has_checks),
+            });
             let instances = tracker.instances.take();
             let maintenance = tracker.maintenance.take();
             let mut changes = Vec::new();
             self.late.send_if_modified(|late| {
-                let updates = Updates { instances, maintenance, leases: late.take_changed() };
+                let updates = Updates { instances, maintenance, revisions, leases: late.take_changed() };
                 changes = tracker.reported.update(updates, |lease| late.contains(lease));
                 false
             });
@@ -164,6 +166,18 @@ impl Follower {
                 _ = tracker.late.changed() => {}
             }
         }
+    }
+
+    /// What [`Follower::changes`] has processed. It must have run since the last call.
+    #[cfg(feature = "serve")]
+    pub(crate) fn take_causes(&mut self) -> super::changes::Causes {
+        std::mem::take(&mut self.tracker.as_mut().expect("`changes` has run").reported.causes)
+    }
+
+    /// Whether [`Follower::changes`] has reported the instances of a lease as late. `None` if it has none.
+    #[cfg(feature = "serve")]
+    pub(crate) fn shows_late(&self, lease: i64) -> Option<bool> {
+        self.tracker.as_ref()?.reported.shows_late(lease)
     }
 
     /// The age that [`Follower::instances`] would report, without building the list.
@@ -199,7 +213,7 @@ fn combine(instances: &[KeyValue], maintenance: &[KeyValue], late: &Late) -> imp
         let Value { record, checks, .. } = Value::decode(&kv.value, &name.id);
         let maintenance = reasons.remove(&name);
         let instance = Instance::new(name, record, maintenance, late.contains(kv.lease));
-        Some(Change { instance, is_removed: false, checks })
+        Some(Change { instance, is_removed: false, checks, revisions: Revisions::of(kv) })
     };
     instances.iter().filter_map(instance)
 }

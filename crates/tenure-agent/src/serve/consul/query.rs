@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use hyper::{StatusCode, header::HeaderValue};
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout_at},
-};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::serve::{
     context::Context,
-    copies::{catalog::OUTDATED_AFTER, index},
+    copies::{
+        catalog::{OUTDATED_AFTER, Scope, check_age},
+        index::{INDEX_MAX, is_shared},
+    },
     fields::Fields,
     http::call::{Builder, Call, Response, invalid_parameter},
     problem::{Problem, Result},
@@ -24,6 +24,9 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 /// apart, and must give up within the lock delay of 15 s.
 const OUTAGE_WAIT: Duration = Duration::from_millis(250);
 
+/// A query whose index is ahead of the agent's waits at least this long. So a client cannot spin between agents whose indexes differ.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+
 pub(super) struct Read {
     /// The index of the client's last response.
     seen: Option<u64>,
@@ -32,29 +35,70 @@ pub(super) struct Read {
     pub(super) is_consistent: bool,
     /// The data may come from a member that has no leader.
     pub(super) is_stale: bool,
+    /// The oldest copy of services and nodes that the client accepts.
+    max_stale: Option<Duration>,
 }
 
 impl Read {
     pub(super) fn of(call: &Call) -> Result<Read> {
-        check_parameters(call)?;
+        refuse_selection(call)?;
+        Read::with_selection(call)
+    }
+
+    /// For the routes that have `filter`.
+    pub(super) fn with_selection(call: &Call) -> Result<Read> {
+        check_datacenter(call)?;
         let wait = call.query.text("wait").map(|text| tenure_text::duration(text, None));
         let wait = wait.transpose().map_err(|why| invalid_parameter("wait", why))?;
+        let max_stale = max_stale(call)?;
+        let accepts_any_age = call.query.mark("stale") || call.query.mark("cached");
         Ok(Read {
+            max_stale: max_stale.or(call.agent.settings.max_stale.filter(|_| !accepts_any_age)),
             seen: call.query.parsed("index")?,
             deadline: Instant::now() + wait.filter(|wait| !wait.is_zero()).unwrap_or(WAIT).min(WAIT_MAX),
             is_consistent: call.query.mark("consistent"),
-            is_stale: call.query.mark("stale") && !call.query.mark("consistent"),
+            is_stale: (call.query.mark("stale") || max_stale.is_some()) && !call.query.mark("consistent"),
         })
     }
 
-    /// Whether the client knows the data with this index, and wants to wait for newer data.
-    pub(super) fn blocks(&self, current: u64) -> bool {
-        self.seen.is_some_and(|seen| index::covers(seen, current))
+    /// Fails if a copy of this age must not answer.
+    pub(super) fn check_age(&self, age: Duration) -> Result<()> {
+        if self.is_consistent && age >= OUTDATED_AFTER {
+            return Err(Problem::unavailable("No cluster leader; the agent's log says why"));
+        }
+        check_age(age, self.max_stale).map_err(retryable)
     }
 
-    /// Waits until the index changes, or the time is over.
-    pub(super) async fn wait(&self, agent: &Context, index: &mut watch::Receiver<u64>) -> Result<()> {
-        self.until(agent, index.changed()).await.map(drop)
+    /// Waits until the copy of the services has something new for the client, or the time is over.
+    pub(super) async fn until_newer(
+        &self,
+        agent: &Context,
+        scope: &Scope,
+        service: Option<&str>,
+    ) -> Result<()> {
+        let Some(seen) = self.seen.filter(|seen| *seen < INDEX_MAX) else { return Ok(()) };
+        let current = || agent.catalog.list().consul_index(scope);
+        let mut subscription = agent.catalog.subscribe(scope.clone());
+        if current() > seen {
+            return Ok(());
+        }
+        let asked_at = Instant::now();
+        let newer = async {
+            // The client comes from another agent. An answer from a copy that lags behind would take it back in time.
+            while current() < seen {
+                let has_changed = timeout(CATCH_UP_WAIT, subscription.index.changed()).await.is_ok();
+                let age = Box::pin(agent.catalog.age(service)).await;
+                let is_unconfirmed = age.is_ok_and(|age| age >= asked_at.elapsed());
+                let may_lag = is_unconfirmed && (is_shared(seen) || !has_changed);
+                if !is_shared(current()) || !may_lag && current() != seen {
+                    return;
+                }
+            }
+            if current() == seen {
+                let _ = subscription.index.changed().await;
+            }
+        };
+        self.until(agent, newer).await.map(drop)
     }
 
     /// For routes whose indexes are revisions of the cluster: the one after which the client waits for a change.
@@ -102,11 +146,34 @@ impl Read {
     }
 }
 
+/// Without `--like-consul`, the parameter is ignored. Zero means that it is not set.
+fn max_stale(Call { query, agent, .. }: &Call) -> Result<Option<Duration>> {
+    let text = query.text("max_stale").filter(|text| agent.settings.like_consul && *text != "0");
+    let max = text.map(|text| tenure_text::duration(text, None)).transpose();
+    match max.map_err(|why| invalid_parameter("max_stale", why))?.filter(|max| !max.is_zero()) {
+        Some(_) if query.mark("consistent") => {
+            Err(invalid_parameter("max_stale", "conflicts with `consistent`"))
+        }
+        max => Ok(max),
+    }
+}
+
 /// Refuses the parameters that would select other data in Consul.
-pub(super) fn check_parameters(Call { query, agent, .. }: &Call) -> Result<()> {
-    if let Some(name) =
-        ["filter", "node-meta", "peer", "sameness-group"].into_iter().find(|name| query.text(name).is_some())
-    {
+pub(super) fn check_parameters(call: &Call) -> Result<()> {
+    refuse_selection(call)?;
+    check_datacenter(call)
+}
+
+fn refuse_selection(call: &Call) -> Result<()> {
+    match ["filter", "node-meta"].into_iter().find(|name| call.query.text(name).is_some()) {
+        Some(name) => Err(invalid_parameter(name, "is not supported on this route")),
+        None => Ok(()),
+    }
+}
+
+/// Refuses other datacenters, peers, namespaces and partitions.
+pub(super) fn check_datacenter(Call { query, agent, .. }: &Call) -> Result<()> {
+    if let Some(name) = ["peer", "sameness-group"].into_iter().find(|name| query.text(name).is_some()) {
         return Err(invalid_parameter(name, "is not supported; select instances with `tag` and `passing`"));
     }
     let datacenter = &*agent.settings.datacenter;

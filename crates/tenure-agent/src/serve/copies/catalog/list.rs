@@ -1,60 +1,52 @@
 //! The data in the agent's copy of the service list: the instances, the indexes that blocking queries wait on, and cached HTTP
 //! responses.
 
-use std::{collections::BTreeMap, mem};
+mod pins;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use self::pins::Pin;
 use crate::{
-    serve::{copies::index, instance::CheckedInstance},
-    services::{Change, CheckState, CheckStatus, Health, Instance, State},
+    serve::{
+        copies::{
+            history::Explanation,
+            index::{self, Indexes, Positions, Scope, Source},
+        },
+        instance::CheckedInstance,
+        local::{OwnInstance, split_id},
+    },
+    services::{Change, Instance, State},
 };
-
-/// A part of the list that has its own index.
-#[derive(Debug, Clone)]
-pub(in crate::serve) enum Scope {
-    /// With the name in lower case. As in DNS and in Consul, the case of names does not matter.
-    Service(String),
-    /// Which instances exist, and their tags.
-    Members,
-    Everything,
-}
 
 pub(in crate::serve) struct List {
     /// The services by name. A service without instances stays while a caller waits for it.
     services: BTreeMap<String, Listing>,
     /// The index of services without instances: when the last one was removed from `services`.
     missing_index: u64,
-    /// The instances that are shown as critical although the cluster lists them as healthy, by service and ID.
-    failures: BTreeMap<(String, String), Failure>,
+    pins: BTreeMap<OwnInstance, Pin>,
+    /// The revision at which the newest instance was created.
+    created_max: i64,
     members: watch::Sender<u64>,
     everything: watch::Sender<u64>,
+    indexes: Indexes,
     /// The responses that depend only on [`Scope::Members`].
     pub(in crate::serve) responses: [Option<Bytes>; 2],
-}
-
-struct Failure {
-    checks: Vec<CheckState>,
-    /// The instance as the cluster lists it.
-    hidden: Change,
 }
 
 /// One service.
 pub(in crate::serve) struct Listing {
     /// Sorted by ID and exact name. A map would store both twice.
-    #[expect(clippy::vec_box, reason = "an insertion moves only pointers")]
-    instances: Vec<Box<CheckedInstance>>,
+    instances: Vec<Arc<CheckedInstance>>,
     index: watch::Sender<u64>,
     subscription_count: usize,
     /// The responses to the most common queries. Each change removes them.
     pub(in crate::serve) responses: [Option<Bytes>; 4],
-}
-
-impl Scope {
-    pub(in crate::serve) fn service(name: &str) -> Scope {
-        Scope::Service(name.to_ascii_lowercase())
-    }
 }
 
 impl List {
@@ -65,9 +57,11 @@ impl List {
         List {
             services: BTreeMap::new(),
             missing_index: first,
-            failures: BTreeMap::new(),
+            pins: BTreeMap::new(),
+            created_max: 0,
             members,
             everything,
+            indexes: Indexes::new(),
             responses: Default::default(),
         }
     }
@@ -101,6 +95,21 @@ impl List {
         Some(&listing.instances[listing.position(service, id).ok()?])
     }
 
+    /// The instances of a service, or of all, for work on another thread.
+    pub(in crate::serve) fn shared(&self, service: Option<&str>) -> Vec<Arc<CheckedInstance>> {
+        let of_listing = |listing: &Listing| listing.instances.clone();
+        match service {
+            Some(name) => self.services.get(&name.to_ascii_lowercase()).map(of_listing).unwrap_or_default(),
+            None => self.services.values().flat_map(of_listing).collect(),
+        }
+    }
+
+    /// The value of `X-Consul-Index`. It grows with each change of the scope, but can also grow without one.
+    pub(in crate::serve) fn consul_index(&self, scope: &Scope) -> u64 {
+        self.indexes.get(scope)
+    }
+
+    /// The number of the last change, as subscriptions report it. It has a meaning only in this process.
     pub(in crate::serve) fn index(&self, scope: &Scope) -> u64 {
         match scope {
             Scope::Service(name) => {
@@ -130,86 +139,87 @@ impl List {
         }
     }
 
-    pub(in crate::serve) fn reads_healthy(&self, service: &str, id: &str) -> bool {
-        self.instance(service, id).is_some_and(|one| one.record.health == Health::Healthy)
-    }
-
-    pub(in crate::serve) fn has_failure(&self, service: &str, id: &str) -> bool {
-        self.failures.contains_key(&(service.to_owned(), id.to_owned()))
-    }
-
-    /// Shows an instance with these checks, if one is critical. That lasts until the cluster no longer lists it as healthy.
-    pub(in crate::serve) fn add_failure(&mut self, service: &str, id: &str, checks: Vec<CheckState>) {
-        if let Some(CheckedInstance { instance, states }) = self.instance(service, id) {
-            let listed =
-                Change { instance: instance.clone(), is_removed: false, checks: Some(states.to_vec()) };
-            self.show(listed, checks);
+    /// Applies changes from the cluster.
+    pub(super) fn update(&mut self, changes: Vec<Change>, explanation: Explanation) {
+        let Explanation { positions, is_first, lacks_timeline } = explanation;
+        // Without a timeline, the shared index stands for the time before these became late.
+        let late =
+            changes.iter().filter(|one| is_first && lacks_timeline && one.instance.state == State::Late);
+        let late: BTreeSet<_> =
+            late.flat_map(|one| [Scope::service(&one.instance.service), Scope::Everything]).collect();
+        self.indexes.start_batch();
+        changes.into_iter().for_each(|change| self.apply(change));
+        for scope in self.indexes.end_batch().into_iter().filter(|_| !is_first) {
+            self.indexes.note_change(scope);
         }
+        self.advance(positions);
+        late.into_iter().for_each(|scope| self.indexes.note_change(scope));
     }
 
-    /// Shows the other instances as the cluster lists them again.
-    pub(in crate::serve) fn retain_failures(&mut self, still_fails: impl Fn(&str, &str) -> bool) {
-        let ended: BTreeMap<_, _>;
-        (self.failures, ended) = mem::take(&mut self.failures)
-            .into_iter()
-            .partition(|((service, id), _)| still_fails(service, id));
-        ended.into_values().for_each(|failure| self.store(failure.hidden));
+    /// Gives shared indexes to changes that the list already shows. It wakes no query.
+    pub(in crate::serve) fn advance(&mut self, positions: impl IntoIterator<Item = (Source, Positions)>) {
+        positions.into_iter().for_each(|(source, positions)| self.indexes.advance(source, positions));
     }
 
-    pub(super) fn apply(&mut self, change: Change) {
-        match self.failures.remove(&(change.instance.service.clone(), change.instance.id.clone())) {
-            Some(failure) => self.show(change, failure.checks),
-            None => self.store(change),
-        }
-    }
-
-    fn show(&mut self, listed: Change, checks: Vec<CheckState>) {
-        let reads_healthy = !listed.is_removed && listed.instance.record.health == Health::Healthy;
-        let Some(failed) = checks.iter().find(|check| reads_healthy && check.status == CheckStatus::Critical)
-        else {
-            return self.store(listed);
-        };
-        let mut instance = listed.instance.clone();
-        instance.record.health = Health::Critical;
-        instance.record.output = failed.output.to_string();
-        if instance.state == State::Healthy {
-            instance.state = State::Critical;
-        }
-        let name = (instance.service.clone(), instance.id.clone());
-        self.store(Change { instance, is_removed: false, checks: Some(checks.clone()) });
-        self.failures.insert(name, Failure { checks, hidden: listed });
-    }
-
-    fn store(&mut self, Change { instance, is_removed, checks }: Change) {
+    fn store(&mut self, Change { instance, is_removed, checks, revisions }: Change) {
         let name = instance.service.to_ascii_lowercase();
-        let index = index::next();
         let listing = self.entry(&name);
         let position = listing.position(&instance.service, &instance.id);
-        let has_same_members =
-            !is_removed && position.is_ok_and(|at| listing.instances[at].record.tags == instance.record.tags);
-        match (position, is_removed) {
-            (Ok(at), true) => drop(listing.instances.remove(at)),
-            (Err(_), true) => {}
-            (Ok(at), false) => *listing.instances[at] = CheckedInstance::stored(instance, checks),
-            (Err(at), false) => {
-                listing.instances.insert(at, Box::new(CheckedInstance::stored(instance, checks)))
-            }
+        let old = position.ok().map(|at| &*listing.instances[at]);
+        let new = (!is_removed).then(|| CheckedInstance::stored(instance, checks, revisions));
+        let both = [old, new.as_ref()];
+        let [old_tags, new_tags] = both.map(|one| one.map(|one| &one.record.tags));
+        let [old_content, new_content] = both.map(|one| one.map(|one| (&one.instance, &one.states)));
+        let has_other_members = old_tags != new_tags;
+        let is_change = old_content != new_content;
+        match (position, new) {
+            (Ok(at), None) => drop(listing.instances.remove(at)),
+            (Err(_), None) => {}
+            (Ok(at), Some(new)) => listing.instances[at] = Arc::new(new),
+            (Err(at), Some(new)) => listing.instances.insert(at, Arc::new(new)),
         }
+        // They can have the old revisions.
         listing.responses = Default::default();
-        listing.index.send_replace(index);
-        self.remove_if_unused(&name);
-        if !has_same_members {
-            self.responses = Default::default();
-            self.members.send_replace(index);
+        if is_change {
+            self.note_change(Scope::Service(name.clone()));
+            self.note_change(Scope::Everything);
         }
-        self.everything.send_replace(index);
+        if has_other_members {
+            self.note_change(Scope::Members);
+        }
+        self.remove_if_unused(&name);
     }
 
-    /// The routes about nodes share the indexes for all services.
-    pub(in crate::serve) fn note_change_of_nodes(&mut self) {
-        let index = index::next();
-        self.members.send_replace(index);
-        self.everything.send_replace(index);
+    /// Wakes the queries for nodes, and for the services on these nodes. The names must be in lower case.
+    pub(in crate::serve) fn note_change_of_nodes(&mut self, names: &BTreeSet<String>) {
+        let is_affected = |one: &CheckedInstance| {
+            split_id(&one.id).1.is_some_and(|node| names.contains(&node.to_lowercase()))
+        };
+        let affected = self.services.iter().filter(|(_, listing)| listing.instances().any(is_affected));
+        let services: Vec<_> = affected.map(|(name, _)| Scope::Service(name.clone())).collect();
+        for scope in services.into_iter().chain([Scope::Members, Scope::Everything]) {
+            self.note_change(scope);
+        }
+    }
+
+    /// Wakes the queries for a service that the agent adds to its answers by itself.
+    pub(in crate::serve) fn note_local_change(&mut self, service: &str) {
+        self.note_change(Scope::service(service));
+        self.note_change(Scope::Everything);
+    }
+
+    fn note_change(&mut self, scope: Scope) {
+        let (index, responses) = match &scope {
+            Scope::Service(name) => {
+                let listing = self.entry(name);
+                (&listing.index, &mut listing.responses[..])
+            }
+            Scope::Members => (&self.members, &mut self.responses[..]),
+            Scope::Everything => (&self.everything, Default::default()),
+        };
+        responses.fill(None);
+        index.send_replace(index::next());
+        self.indexes.note_change(scope);
     }
 
     pub(super) fn drop_responses(&mut self) {
@@ -218,12 +228,18 @@ impl List {
 
     /// Removes the instances of a service, or of all.
     pub(super) fn clear(&mut self, service: Option<&str>) {
-        let removed = self.instances().filter(|instance| service.is_none_or(|name| instance.service == name));
-        let removed: Vec<_> = removed.cloned().collect();
-        removed
-            .into_iter()
-            .rev()
-            .for_each(|instance| self.apply(Change { instance, is_removed: true, checks: None }));
+        self.replace(service, Vec::new(), Explanation::default());
+    }
+
+    /// Replaces the instances of a service, or of all. Those that stay the same wake no query.
+    pub(super) fn replace(&mut self, service: Option<&str>, mut all: Vec<Change>, explanation: Explanation) {
+        let kept = BTreeSet::from_iter(all.iter().map(|one| (&one.instance.service, &one.instance.id)));
+        let is_gone = |one: &&Instance| {
+            service.is_none_or(|name| one.service == name) && !kept.contains(&(&one.service, &one.id))
+        };
+        let gone = Vec::from_iter(self.instances().chain(self.hidden_instances()).filter(is_gone).cloned());
+        all.extend(gone.into_iter().rev().map(Change::removal));
+        self.update(all, explanation);
     }
 
     fn entry(&mut self, name: &str) -> &mut Listing {
@@ -246,7 +262,7 @@ impl List {
 
 impl Listing {
     pub(in crate::serve) fn instances(&self) -> impl Iterator<Item = &CheckedInstance> {
-        self.instances.iter().map(Box::as_ref)
+        self.instances.iter().map(Arc::as_ref)
     }
 
     fn position(&self, service: &str, id: &str) -> Result<usize, usize> {
@@ -261,7 +277,7 @@ mod tests {
     fn change(service: &str, state: State, is_removed: bool) -> Change {
         let record = serde_json::from_str(r#"{"address": "a"}"#).expect("valid");
         let instance = Instance { service: service.into(), id: "1".into(), state, maintenance: None, record };
-        Change { instance, is_removed, checks: None }
+        Change { instance, is_removed, checks: None, revisions: Default::default() }
     }
 
     #[test]
