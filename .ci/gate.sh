@@ -97,7 +97,7 @@ fetch_compat() {
 stage_etcd3gw() { programs etcd3gw; }
 
 # Tests the agent with py-consul and nginx. Stage `consul` runs the same expectations against Consul.
-stage_agent() { programs py_consul differences nginx agent_guides; }
+stage_agent() { programs py_consul differences catalog_reads nginx agent_guides; }
 
 fetch_agent() {
 	need dig dnsutils

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # .ci/run sets `target` and `tools`.
 # The stages that take too long for the gate. versions.sh has those that need earlier versions. TENURE_SEED replaces the fixed seeds of
-# `random`, `requests`, `cluster`, `clocks`, `holders` and `failover`, to repeat a failure of a search.
+# `fleet`, `random`, `requests`, `cluster`, `clocks`, `holders` and `failover`, to repeat a failure of a search.
 
 # Runs all workloads of the simulator. For a failed seed, it prints the command to repeat it.
 stage_seeds() { scripts/sim.sh ci; }
@@ -10,6 +10,9 @@ stage_recipes() {
 	build
 	"$target/debug/tenure-testkit" --from 5 --seeds 100
 }
+
+# 200 agents under faults in the test cluster. Stage `test` runs 12.
+stage_fleet() { cargo test --locked --workspace --test cluster -- --ignored fleet::; }
 
 # Runs the tests with random input. Stage `test` uses the seed 1.
 stage_random() {
@@ -82,18 +85,29 @@ stage_access() {
 	programs grpcurl proxies shared_port
 }
 
-# Real programs that were written for Consul. `spring`, `discovery` and `consul` need micromamba.
+# Real programs that were written for Consul. All but `openapi` need micromamba.
 stage_spring() {
 	programs spring micronaut kiwi
 	programs spring micronaut kiwi --registry consul
 }
-stage_discovery() { programs discovery nginx resolvers; }
+stage_discovery() {
+	programs discovery nginx resolvers
+	programs discovery resolvers --like-consul
+}
 stage_openapi() { programs openapi; }
 
-# Consul first, then Tenure. The gate has already tested Tenure with `py_consul` and `differences`.
+# Programs that need `tenure agent --like-consul`. Consul first, then Tenure.
+stage_registry() {
+	local suites=(nomad rabbitmq haproxy prometheus)
+	programs "${suites[@]}" --registry consul
+	programs "${suites[@]}"
+}
+
+# Consul first, then Tenure with and without --like-consul. The gate has already run `py_consul` and `differences` without it.
 stage_consul() {
 	local suites=(go_consul consul_command vault consul_template npm_consul)
-	programs py_consul differences "${suites[@]}" --registry consul
+	programs py_consul differences catalog_reads "${suites[@]}" --registry consul
+	programs py_consul differences catalog_reads "${suites[@]}" --like-consul
 	programs "${suites[@]}"
 }
 

@@ -25,6 +25,7 @@ curl() {
     ("page", "heading", "expected"),
     [
         ("agent.md", "# The agent", ['"Status":"passing"', "1 1 8080 7f000001.addr.consul."]),
+        ("agent.md", "## Select instances", ["api-2"]),
         ("consul-keys.md", "# Consul's keys and locks", ['truehello["app/greeting"]']),
         ("consul-keys.md", "## Locks", ['true{"Key":"app/leader","LockIndex":1}\ntrue']),
         ("services.md", "## With curl", ['"Address":"10.0.0.9"', '"id":"a@', "data: []"]),

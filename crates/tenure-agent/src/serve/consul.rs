@@ -3,13 +3,19 @@
 pub(super) mod agent;
 pub(super) mod catalog;
 pub(super) mod checks;
+pub(super) mod external;
+mod filter;
 pub(super) mod kv;
 mod long_output;
+pub(super) mod membership;
 pub(super) mod nodes;
 mod query;
+mod reads;
+mod selection;
 pub(super) mod service;
 pub(super) mod session;
 pub(super) mod session_invalidation;
+mod snapshot;
 pub(super) mod txn;
 mod view;
 
@@ -20,8 +26,8 @@ use super::problem::Problem;
 /// Why a request below `/v1/` has no route.
 pub(super) fn unsupported(path: &str) -> Problem {
     let has = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
-    let ends_in_name = has(&["/v1/session/", "/v1/catalog/node/", "/v1/health/node/"]);
-    if ends_in_name && ["/renew/", "/destroy/", "/info/", "/node/"].iter().any(|end| path.ends_with(end)) {
+    let ends_in_name = has(&["/v1/session/", "/v1/catalog/node/", "/v1/health/node/", "/v1/agent/force-leave/"]);
+    if ends_in_name && ["/renew/", "/destroy/", "/info/", "/node/", "/force-leave/"].iter().any(|end| path.ends_with(end)) {
         return Problem::invalid("Missing session or node name");
     }
     let text = match () {
@@ -38,15 +44,9 @@ pub(super) fn unsupported(path: &str) -> Problem {
         {
             "Consul Connect is not supported"
         }
-        () if has(&["/v1/catalog/register", "/v1/catalog/deregister"]) => {
-            "writes to Consul's catalog are not supported; use /v1/agent/service/register and /v1/agent/service/deregister/ID"
-        }
-        () if has(&["/v1/agent/reload"]) => "reloading over HTTP is not supported; send SIGHUP to the agent",
         () if has(&["/v1/agent/metrics"]) => "Consul's metrics are not supported; use /metrics",
         () if has(&["/v1/agent/host"]) => "Consul's report about the host is not supported",
-        () if has(&["/v1/agent/join", "/v1/agent/leave", "/v1/agent/force-leave"]) => {
-            "joining and leaving over HTTP are not supported; a node leaves when the leases of its stopped agent expire"
-        }
+        () if has(&["/v1/agent/join"]) => "joining over HTTP is not supported; an agent uses its --endpoints",
         () if has(&["/v1/event"]) => "Consul's events are not supported; watch a key instead",
         () if has(&["/v1/query"]) => "Consul's prepared queries are not supported",
         () if has(&["/v1/snapshot"]) => "Consul's snapshots are not supported; use `tenure snapshot`",

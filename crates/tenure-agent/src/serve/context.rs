@@ -1,7 +1,11 @@
 //! The state that all requests to the agent share: its clients, its copies of the cluster's data, its registrations, and its limits on
 //! memory and connections.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
+    time::Duration,
+};
 
 use hyper::StatusCode;
 use tenure_client::Client;
@@ -21,6 +25,7 @@ use super::{
     metrics::Metrics,
     nodes::Nodes,
     problem::{Problem, Result},
+    servers::Servers,
     settings::{Settings, StartError},
     state_dir::StateDir,
     tokens::Tokens,
@@ -57,6 +62,7 @@ pub(super) struct Context {
     pub(super) client_sampler: Sampler,
     pub(super) lock_starts: Starts,
     pub(super) search_mutex: tokio::sync::Mutex<()>,
+    pub(super) filter_mutex: tokio::sync::Mutex<()>,
     pub(super) settings: Settings,
     pub(super) tokens: Tokens,
     /// For HTTPS.
@@ -69,6 +75,7 @@ pub(super) struct Context {
     pub(super) removals: Removals,
     pub(super) local: Arc<Local>,
     pub(super) nodes: Arc<Nodes>,
+    pub(super) servers: Arc<Servers>,
     pub(super) consul_store: Store,
     pub(super) sets: Sets,
     pub(super) changes: Changes,
@@ -76,6 +83,7 @@ pub(super) struct Context {
     pub(super) leader_poll: Arc<LeaderPoll>,
     pub(super) metrics: Metrics,
     pub(super) connections: Arc<Semaphore>,
+    node_mutexes: [tokio::sync::Mutex<()>; 32],
     compute_mutex: Arc<tokio::sync::Mutex<()>>,
     waits: Arc<Semaphore>,
     body_bytes: Arc<Semaphore>,
@@ -121,14 +129,22 @@ impl Context {
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
             parsed_bytes: Arc::new(Semaphore::new(PARSED_BYTES_MAX)),
             status_client,
+            node_mutexes: Default::default(),
             compute_mutex: Arc::default(),
             lock_starts: Starts::default(),
             search_mutex: tokio::sync::Mutex::default(),
+            filter_mutex: tokio::sync::Mutex::default(),
+            servers: Arc::default(),
             member_connections,
             client_sampler: Sampler::new(&client.with_request_timeout(STATUS_TIME_MAX), CLIENTS_WINDOW),
             client,
             settings,
         })
+    }
+
+    pub(super) async fn reload(&self) -> Result<(), StartError> {
+        let certificate = self.certificate.as_ref().map_or(Ok(()), |certificate| certificate.reload());
+        self.local.load_files().await.and(certificate)
     }
 
     /// Runs long work on another thread, because the agent's only thread also renews leases. One job runs at a time, which limits their
@@ -141,6 +157,12 @@ impl Context {
         // The job keeps the mutex until it ends, even if its caller is cancelled.
         let done = tokio::task::spawn_blocking(move || (work(), guard)).await;
         done.map(|(result, _)| result).map_err(Problem::unavailable)
+    }
+
+    /// Writes to one external node take turns, because they would conflict in the cluster. Several nodes share a mutex.
+    pub(super) fn node_mutex(&self, node: &str) -> &tokio::sync::Mutex<()> {
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(node.to_lowercase());
+        &self.node_mutexes[hash as usize % self.node_mutexes.len()]
     }
 
     /// Counts a blocked query or a stream until the result is dropped.

@@ -19,6 +19,9 @@ info:
     | App, Read, Sessions, Kv | the token with the same name |
     | Admin | only the admin token |
 
+    Tokens can be joined with commas. With `--like-consul`, a route under `/v1/` returns 403 instead of omitting data that needs another
+    token.
+
     Lists under `/api/v1/` are paginated. With `Accept: text/event-stream`, the agent sends the page or configuration set as an event, and
     sends it again after each change. Changes to services and to the items of a set are sent immediately. For other lists, the agent
     polls the cluster up to five times a second.
@@ -63,6 +66,7 @@ paths:
   /api/v1/agent:
     get:
       summary: The role of the caller's token, or `null`. With a role, also the node name and the version of the agent.
+      description: "`roles` lists the roles of joined tokens, in the order admin, read, app, sessions, kv. `role` is the first of them."
       x-needs: Nothing
       parameters:
         - {name: user, in: query, schema: {type: boolean},
@@ -71,18 +75,22 @@ paths:
 
   /v1/agent/self:
     get:
-      summary: The agent's datacenter and node name
+      summary: The agent's datacenter and version, and the name and metadata of its node
       x-needs: ServiceLists
       responses: &consulObject {"200": {$ref: "#/components/responses/Object"}, default: {$ref: "#/components/responses/ConsulError"}}
   /v1/agent/services:
     get:
       summary: The instances of this agent, by ID
       x-needs: ServiceLists
+      parameters:
+        - &filter {name: filter, in: query, schema: {type: string, maxLength: 8192},
+          description: "Only the rows that satisfy this expression of Consul's filter language, such as `blue in Tags and Port != 80`."}
       responses: *consulObject
   /v1/agent/checks:
     get:
       summary: The checks of this agent's node and instances, by ID
       x-needs: ServiceLists
+      parameters: [*filter]
       responses: *consulObject
   /v1/agent/service/{id}:
     get:
@@ -100,7 +108,7 @@ paths:
       summary: Register or update an instance
       description: >-
         The agent saves the registration in its state directory before it responds. A registration cannot replace an instance that a
-        file declares. An instance keeps the checks that the request does not mention.
+        file declares, except with `--like-consul`. An instance keeps the checks that the request does not mention.
       x-needs: App
       parameters: [{name: replace-existing-checks, in: query, schema: {type: boolean}, description: Remove the checks that the request does not mention.}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Registration"}}}}
@@ -110,7 +118,8 @@ paths:
       summary: Deregister this agent's instance with this ID or, if it has none, the only such instance in the cluster
       description: >-
         An ambiguous ID is refused. `SERVICE/ID@NODE` is never ambiguous. The agent never looks in the cluster for an ID that it has
-        refused or removed. With `--require-node-names`, an instance of another agent needs `@NODE`.
+        had or refused. With `--require-node-names`, an instance of another agent needs `@NODE`. With `--like-consul`, the agent removes
+        only its own instances.
       x-needs: App
       parameters: [{name: id, in: path, required: true, schema: {type: string}, description: "`ID`, `ID@NODE` or `SERVICE/ID@NODE`"}]
       responses: *consulDone
@@ -128,6 +137,24 @@ paths:
       summary: Start or end maintenance for the node, which makes all its instances critical
       x-needs: App
       parameters: [*enable, *maintenanceReason]
+      responses: *consulDone
+  /v1/agent/reload:
+    put:
+      summary: Read the service files and the certificate again, as SIGHUP does; 500 if one is invalid
+      x-needs: Admin
+      responses: *consulDone
+  /v1/agent/leave:
+    put:
+      summary: Remove this agent's node and instances from the cluster, and exit
+      x-needs: Admin
+      responses: *consulDone
+  /v1/agent/force-leave/{node}:
+    put:
+      summary: Remove the instances of a stopped agent, and mark its node as left; 500 for an unknown node
+      x-needs: Admin
+      parameters:
+        - {name: node, in: path, required: true, schema: {type: string}, example: node-1}
+        - {name: prune, in: query, schema: {type: boolean}, description: Also remove the node from the list of members.}
       responses: *consulDone
   /v1/agent/health/service/id/{id}:
     get:
@@ -202,6 +229,29 @@ paths:
       responses:
         "200": {description: "`HOST:PORT`", content: {application/json: {schema: {type: string}}}}
         default: {$ref: "#/components/responses/ConsulError"}
+  /v1/catalog/register:
+    put:
+      summary: Write an external node, one of its instances, and checks
+      description: They stay until they are deregistered. Nothing runs the checks. The node of an agent gets 409.
+      x-needs: App
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/CatalogRegistration"}}}}
+      responses: &catalogWritten
+        "200": {description: Done, content: {application/json: {schema: {type: boolean}}}}
+        default: {$ref: "#/components/responses/ConsulError"}
+  /v1/catalog/deregister:
+    put:
+      summary: Remove the instance `ServiceID`, or else the check `CheckID`, or else the whole node
+      description: Unknown names are no error. The node of a running agent gets 409.
+      x-needs: App
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [Node]
+              properties: {Node: {type: string, example: rds}, ServiceID: {type: string}, CheckID: {type: string}}
+      responses: *catalogWritten
   /v1/catalog/services:
     get:
       summary: The names of all services. Tags are included if the caller is allowed to list instances.
@@ -211,8 +261,13 @@ paths:
           description: The `X-Consul-Index` of an earlier response of this agent. The request blocks until its own data changes.}
         - &wait {name: wait, in: query, schema: {type: string, default: 5m}, example: 10ms,
           description: "How long a request with `index` can block. The maximum is 10 minutes."}
+        - &maxStale {name: max_stale, in: query, schema: {type: string, example: 1h},
+            description: "With `--like-consul`, fail with 500 if the agent's copy is older."}
         - &consistent {name: consistent, in: query, schema: {type: boolean},
           description: Read from the cluster instead of the agent's copy.}
+        - *filter
+        - &nodeMeta {name: node-meta, in: query, schema: {type: array, items: {type: string}},
+          description: "Only the rows whose node has all this metadata, each as `KEY:VALUE`."}
       responses: *consulObject
   /v1/catalog/service/{service}:
     get:
@@ -223,7 +278,10 @@ paths:
         - &tag {name: tag, in: query, schema: {type: array, items: {type: string}}, description: Only instances with all these tags.}
         - *index
         - *wait
+        - *maxStale
         - *consistent
+        - *filter
+        - *nodeMeta
       responses: &consulList {"200": {$ref: "#/components/responses/ConsulList"}, default: {$ref: "#/components/responses/ConsulError"}}
   /v1/catalog/datacenters:
     get:
@@ -236,13 +294,13 @@ paths:
     get:
       summary: The instances of a service, each with `Node`, `Service` and `Checks`
       x-needs: ServiceLists
-      parameters: [*service, *tag, {name: passing, in: query, schema: {type: boolean}}, *index, *wait, *consistent]
+      parameters: [*service, *tag, {name: passing, in: query, schema: {type: boolean}}, *index, *wait, *maxStale, *consistent, *filter, *nodeMeta]
       responses: *consulList
   /v1/health/checks/{service}:
     get:
       summary: The checks of a service
       x-needs: ServiceLists
-      parameters: [*service, *index, *wait, *consistent]
+      parameters: [*service, *index, *wait, *maxStale, *consistent, *filter, *nodeMeta]
       responses: *consulList
   /v1/health/state/{state}:
     get:
@@ -252,13 +310,17 @@ paths:
         - {name: state, in: path, required: true, schema: {type: string, enum: [any, passing, warning, critical]}}
         - *index
         - *wait
+        - *maxStale
         - *consistent
+        - *filter
+        - *nodeMeta
       responses: *consulList
 
   /v1/agent/members:
     get:
       summary: The agents of the cluster. `Status` is 1 while one runs, and 4 while it has only late instances.
       x-needs: ServiceLists
+      parameters: [*filter]
       responses: *consulList
   /v1/status/peers:
     get:
@@ -271,7 +333,7 @@ paths:
     get:
       summary: The agents that run, and the nodes of all instances
       x-needs: ServiceLists
-      parameters: [*index, *wait]
+      parameters: [*index, *wait, *maxStale, *consistent, *filter, *nodeMeta]
       responses: *consulList
   /v1/catalog/node/{node}:
     get:
@@ -281,6 +343,9 @@ paths:
         - &node {name: node, in: path, required: true, schema: {type: string}, example: node-1}
         - *index
         - *wait
+        - *maxStale
+        - *consistent
+        - *filter
       responses: &consulNode
         "200": {description: "`Node` and `Services`", content: {application/json: {schema: {type: object, nullable: true}}}}
         default: {$ref: "#/components/responses/ConsulError"}
@@ -300,7 +365,7 @@ paths:
   /v1/kv/{key}:
     parameters:
       - {name: key, in: path, required: true, schema: {type: string}, example: app/greeting,
-        description: "At most 2,048 bytes. `config/SET/ITEM` is an item of a configuration set, if that set exists."}
+        description: "At most 16 KiB. `config/SET/ITEM` is an item of a configuration set, if that set exists."}
     get:
       summary: Read a key, or the keys with a prefix
       description: Status 404 also has `X-Consul-Index`. While the cluster is unavailable, ordinary keys get status 500.
@@ -351,7 +416,7 @@ paths:
           application/json:
             schema:
               type: array
-              maxItems: 64
+              maxItems: 128
               items:
                 type: object
                 required: [KV]
@@ -1052,9 +1117,38 @@ components:
         created_at: {type: string, format: date-time}
         lease: {type: string}
         revision: {type: integer}
+    CatalogRegistration:
+      type: object
+      description: Field names are case-insensitive. The maximum size is 512 KiB.
+      required: [Node]
+      properties:
+        Node: {type: string, minLength: 1, maxLength: 120, example: rds}
+        ID: {type: string, description: A UUID. An external node with this ID and another name is removed.}
+        Address: {type: string, description: Required unless `SkipNodeUpdate` is set., example: 127.0.0.1}
+        TaggedAddresses: {type: object, additionalProperties: {type: string}}
+        NodeMeta: {type: object, additionalProperties: {type: string}}
+        SkipNodeUpdate: {type: boolean, description: "An existing node keeps its ID, addresses and metadata."}
+        Service:
+          type: object
+          description: Like a `Registration` without checks, but its name is in the field `Service`.
+          required: [Service]
+          properties: {Service: {type: string, example: db}}
+        Check: {$ref: "#/components/schemas/CatalogCheck"}
+        Checks: {type: array, maxItems: 256, items: {$ref: "#/components/schemas/CatalogCheck"}}
+    CatalogCheck:
+      type: object
+      description: It replaces the node's check with the same ID. Without a `Status`, it is critical.
+      properties:
+        CheckID: {type: string, description: The default is `Name`.}
+        Name: {type: string}
+        ServiceID: {type: string, description: "Without it, the check counts for all instances of the node."}
+        Status: {$ref: "#/components/schemas/Status"}
+        Notes: {type: string}
+        Output: {type: string}
+        Definition: {type: object, description: "Fields such as `HTTP` and `Interval`. They are only stored and listed."}
     Registration:
       type: object
-      description: Field names are case-insensitive. The maximum size is 64 KiB.
+      description: Field names are case-insensitive. The maximum size is 512 KiB.
       required: [Name]
       additionalProperties: false
       properties:
@@ -1062,6 +1156,13 @@ components:
         ID: {type: string, description: Must be unique within this agent. It can contain slashes. The default is `Name`.}
         Address: {type: string, description: The default is the agent's address., example: 127.0.0.1}
         Port: {type: integer, minimum: 0, maximum: 65535}
+        Ports:
+          type: array
+          description: Exactly one must be the default. DNS and the libraries use it, unless `Port` is set.
+          items: {type: object, required: [Name, Port], properties: {Name: {type: string}, Port: {type: integer}, Default: {type: boolean}}}
+        SocketPath: {type: string}
+        EnableTagOverride: {type: boolean, description: It is listed only with `--like-consul`.}
+        Token: {type: string, description: "It has no effect, and is not stored."}
         Tags: {type: array, items: {type: string}}
         Meta: {type: object, additionalProperties: {type: string}}
         TaggedAddresses:
@@ -1069,13 +1170,14 @@ components:
           additionalProperties: {type: object, properties: {Address: {type: string}, Port: {type: integer}}}
         Weights: {type: object, required: [Passing], properties: {Passing: {type: integer}, Warning: {type: integer}}}
         Check: {$ref: "#/components/schemas/Check"}
-        Checks: {type: array, maxItems: 16, items: {$ref: "#/components/schemas/Check"}}
+        Checks: {type: array, maxItems: 256, items: {$ref: "#/components/schemas/Check"}}
     Check:
       type: object
       description: >-
         A check must have exactly one of `HTTP`, `TCP`, `GRPC` and `TTL`. The first three also require `Interval`. They accept `Timeout`
         (10 s by default), `SuccessBeforePassing` and `FailuresBeforeCritical` (1 by default). A check is critical until it has passed,
-        unless its `Status` is `passing`. Only reports to a `TTL` check can give the status `warning`. The output is stored only when the
+        unless its `Status` is `passing`. Reports and `FailuresBeforeWarning` can give the status `warning`. With `--like-consul`, so can
+        `Status` and the HTTP status 429. The output is stored only when the
         status changes. With `DeregisterCriticalServiceAfter`, the instance is deregistered at the first check after it has been critical
         for this long.
       additionalProperties: false
@@ -1091,6 +1193,7 @@ components:
         Header: {type: object, additionalProperties: {type: array, items: {type: string}}}
         Body: {type: string}
         TCP: {type: string, example: "127.0.0.1:8080"}
+        TCPUseTLS: {type: boolean}
         GRPC: {type: string}
         GRPCUseTLS: {type: boolean}
         TLSServerName: {type: string}
@@ -1099,5 +1202,9 @@ components:
         Interval: {$ref: "#/components/schemas/Duration"}
         Timeout: {$ref: "#/components/schemas/Duration"}
         SuccessBeforePassing: {type: integer, minimum: 0}
+        DisableRedirects: {type: boolean, description: Redirects are followed only with `--like-consul`.}
+        OutputMaxSize: {type: integer, minimum: 0, description: "With `--like-consul`, it lowers the limit of 4,096 bytes."}
+        Token: {type: string, description: "It has no effect, and is not stored."}
+        FailuresBeforeWarning: {type: integer, minimum: 0}
         FailuresBeforeCritical: {type: integer, minimum: 0}
         DeregisterCriticalServiceAfter: {$ref: "#/components/schemas/Duration"}

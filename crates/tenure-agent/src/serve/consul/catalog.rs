@@ -1,57 +1,56 @@
 //! `/v1/catalog/` and `/v1/health/`: the services of the whole cluster.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    query::{Read, with_index},
-    view::{self, View},
+    filter::shape,
+    reads::CatalogRead,
+    selection::Selection,
+    snapshot::{CatalogNode, Snapshot},
+    view,
 };
-use crate::{
-    serve::{
-        copies::catalog::{List, Scope},
-        http::{
-            access::Need,
-            call::{Call, Response, encode, encoded, json},
-        },
-        instance::{Check, has_tag, is_passing},
-        problem::{Problem, Result},
+use crate::serve::{
+    copies::catalog::Scope,
+    http::{
+        access::Need,
+        call::{Call, Response, encode, json},
     },
-    services::{Instance, State, check_name},
+    instance::{CheckedInstance, has_tag, is_passing},
+    problem::{Problem, Result},
+    servers,
 };
 
 /// Lists the services. Only callers who may list instances see tags, because those of Traefik can contain passwords.
 pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
-    let has_tags = call.caller.may(Need::ServiceLists);
-    read(&call, Scope::Members, None, |list, _| {
-        if let Some(cached) = &list.responses[usize::from(has_tags)] {
-            return cached.clone();
-        }
+    let has_tags = call.caller.sees(Need::ServiceLists)?;
+    let mut read = CatalogRead::without_details(&call, Scope::Members, &shape::LISTED)?;
+    read.cache_slot = Some(usize::from(has_tags));
+    if !read.selection.accepts_all() {
+        // A filter can select by any field.
+        read.scope = Scope::Everything;
+    }
+    read.respond(move |snapshot, selection| {
         let mut tags = BTreeMap::<&str, BTreeSet<&String>>::new();
-        for instance in list.instances() {
-            tags.entry(&instance.service)
-                .or_default()
-                .extend(instance.record.tags.iter().filter(|_| has_tags));
+        if snapshot.view.like_consul && selection.accepts_all() {
+            // The response is cached, and the agent may not know the members yet.
+            tags.entry(servers::SERVICE).or_default();
         }
-        let response = encode(&tags);
-        list.responses[usize::from(has_tags)].insert(response).clone()
+        for instance in instances(snapshot, selection, &[]) {
+            if selection.accepts_all() || selection.accepts(&snapshot.view.listed(instance)) {
+                let own = instance.record.tags.iter().filter(|_| has_tags);
+                tags.entry(&instance.service).or_default().extend(own);
+            }
+        }
+        encode(&tags)
     })
     .await
 }
 
 pub(in crate::serve) async fn service(call: Call) -> Result<Response> {
-    read_service(&call, |list, view| {
-        encode(
-            &list
-                .of_service(&call.path[0])
-                .filter(|one| has_tags(&call, one))
-                .map(|one| view.listed(one))
-                .collect::<Vec<_>>(),
-        )
+    let tags = tags(&call);
+    let read = CatalogRead::of_service(&call, &shape::LISTED)?;
+    read.respond(move |snapshot, selection| {
+        selection.list(instances(snapshot, selection, &tags).map(|one| snapshot.view.listed(one)))
     })
     .await
 }
@@ -62,110 +61,61 @@ pub(in crate::serve) async fn datacenters(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
     let only_passing = call.query.switch("passing")?;
-    read_service(&call, |list, view| {
-        let Some(listing) = list.service(&call.path[0]) else { return Bytes::from_static(b"[]") };
-        let slot = call
-            .query
-            .text("tag")
-            .is_none()
-            .then_some(2 * usize::from(only_passing) + usize::from(view.has_details));
-        if let Some(cached) = slot.and_then(|slot| listing.responses[slot].clone()) {
-            return cached;
-        }
-        let found =
-            listing.instances().filter(|one| has_tags(&call, one) && (!only_passing || is_passing(one)));
-        let response = encode(&found.map(|one| view.entry(one)).collect::<Vec<_>>());
-        // The copy has no spare capacity.
-        if let Some(slot) = slot {
-            listing.responses[slot] = Some(Bytes::copy_from_slice(&response));
-        }
-        response
+    let tags = tags(&call);
+    let mut read = CatalogRead::of_service(&call, &shape::ENTRY)?;
+    if tags.is_empty() {
+        read.cache_slot = Some(2 * usize::from(only_passing) + usize::from(call.caller.may(Need::Find)));
+    }
+    read.respond(move |snapshot, selection| {
+        let found = instances(snapshot, selection, &tags).filter(|one| !only_passing || is_passing(one));
+        selection.list(found.map(|one| snapshot.view.entry(one)))
     })
     .await
 }
 
 pub(in crate::serve) async fn checks(call: Call) -> Result<Response> {
-    read_service(&call, |list, view| {
-        let instances = list.service(&call.path[0]).into_iter().flat_map(|listing| listing.instances());
-        encode(&instances.flat_map(|one| view.checks(one)).collect::<Vec<_>>())
+    let read = CatalogRead::of_service(&call, &shape::CHECK)?;
+    read.respond(|snapshot, selection| {
+        selection.list(instances(snapshot, selection, &[]).flat_map(|one| snapshot.view.checks(one)))
     })
     .await
 }
 
 pub(in crate::serve) async fn state(call: Call) -> Result<Response> {
-    let state = &*call.path[0];
-    if !["any", "passing", "warning", "critical"].contains(&state) {
-        return Err(Problem::invalid("the state must be any, passing, warning or critical"));
-    }
-    read(&call, Scope::Everything, None, |list, view| {
+    let state = ["any", "passing", "warning", "critical"].into_iter().find(|state| *state == call.path[0]);
+    let state =
+        state.ok_or_else(|| Problem::invalid("the state must be any, passing, warning or critical"))?;
+    let read = CatalogRead::new(&call, Scope::Everything, &shape::CHECK)?;
+    read.respond(move |snapshot, selection| {
+        let view = &snapshot.view;
+        let nodes: Vec<_> = snapshot.nodes().filter(|node| selection.accepts_node(view, node.name)).collect();
+        let of_instances = instances(snapshot, selection, &[]).flat_map(|one| view.all_checks(one));
+        let mut of_leases: Vec<_> = nodes.iter().filter_map(CatalogNode::lease_check).collect();
+        of_leases.sort_by_key(|check| check.node);
         // Each instance has a copy of the checks of its node.
         let mut seen = BTreeSet::new();
-        let nodes = call.agent.nodes.list.borrow();
-        let of_nodes = nodes
+        let checks = nodes
             .iter()
-            .flat_map(|node| node.checks.iter().map(|check| view.node_check(&node.name, Check::of(check))));
-        let checks = of_nodes.chain(list.checked_instances().flat_map(|one| view.all_checks(one)));
-        let checks =
-            checks.filter(|check| !check.is_of_node() || seen.insert((check.node, check.id.clone())));
-        // A node is alive if it is in the list of nodes, or renews one of its instances.
-        let mut is_alive = BTreeMap::from_iter(nodes.iter().map(|node| (&*node.name, true)));
-        for instance in list.instances() {
-            *is_alive.entry(view::node(instance)).or_default() |= instance.state != State::Late;
-        }
-        let checks =
-            checks.chain(is_alive.into_iter().map(|(node, is_alive)| view.lease_check(node, is_alive)));
-        encode(&checks.filter(|check| state == "any" || check.status == state).collect::<Vec<_>>())
+            .flat_map(CatalogNode::listed_checks)
+            .chain(of_instances)
+            .filter(|check| !check.is_of_node() || seen.insert((check.node, check.id.clone())))
+            .chain(of_leases);
+        selection.list(checks.filter(|check| state == "any" || check.status == state))
     })
     .await
 }
 
-fn has_tags(call: &Call, instance: &Instance) -> bool {
-    call.query.all("tag").all(|tag| has_tag(instance, tag))
+fn tags(call: &Call) -> Vec<String> {
+    call.query.all("tag").map(str::to_owned).collect()
 }
 
-async fn read_service(call: &Call, render: impl FnOnce(&mut List, View) -> Bytes) -> Result<Response> {
-    let name = &call.path[0];
-    check_name(name).map_err(Problem::invalid)?;
-    read(call, Scope::service(name), Some(name), render).await
-}
-
-/// Blocks if the client asks for that, and then builds the response from the list.
-async fn read(
-    call: &Call,
-    scope: Scope,
-    service: Option<&str>,
-    render: impl FnOnce(&mut List, View) -> Bytes,
-) -> Result<Response> {
-    let read = Read::of(call)?;
-    let agent = &call.agent;
-    let catalog = &call.agent.catalog;
-    let view = View { datacenter: &agent.settings.datacenter, has_details: call.caller.may(Need::Find) };
-    let mut age = catalog.age(service).await?;
-    // It lives until the index was read, which would otherwise change for a service without instances.
-    let mut subscription = None;
-    if read.blocks(catalog.list().index(&scope)) {
-        let index = &mut subscription.insert(catalog.subscribe(scope.clone())).index;
-        // There may have been a change before the subscription.
-        if read.blocks(*index.borrow_and_update()) {
-            read.wait(agent, index).await?;
-        }
-        age = catalog.age(service).await?;
-    }
-    // Callers without a token must not cause large reads.
-    if read.is_consistent && call.caller.may(Need::ServiceLists) {
-        let index = catalog.list().index(&scope);
-        // The names in the cluster can differ in case from the one in the request.
-        let mut spellings = BTreeSet::from([service.map(str::to_owned)]);
-        if let Some(name) = service {
-            spellings.extend(catalog.list().of_service(name).map(|one| Some(one.service.clone())));
-        }
-        let mut instances = Vec::new();
-        for name in spellings {
-            instances.extend(agent.services.list_with_checks(name.as_deref()).await?);
-        }
-        let mut list = List::of(instances);
-        return Ok(with_index(encoded(render(&mut list, view)), index, Duration::ZERO));
-    }
-    let mut list = catalog.list();
-    Ok(with_index(encoded(render(&mut list, view)), list.index(&scope), age))
+/// The instances that have these tags, on the nodes that `node-meta` selects.
+fn instances<'a>(
+    snapshot: &'a Snapshot,
+    selection: &Selection,
+    tags: &[String],
+) -> impl Iterator<Item = &'a CheckedInstance> {
+    snapshot.instances().filter(|one| {
+        tags.iter().all(|tag| has_tag(one, tag)) && selection.accepts_node(&snapshot.view, view::node(one))
+    })
 }

@@ -9,16 +9,19 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    agent::{REGISTRATION_BYTES_MAX, unknown_service, view},
+    agent::{REGISTRATION_BYTES_MAX, unknown_service},
+    filter::shape,
     long_output,
-    query::check_parameters,
+    query::{check_datacenter, check_parameters},
+    selection::Selection,
+    view::View,
 };
 use crate::{
     serve::{
         context::Context,
         copies::catalog::VISIBLE_WAIT_MAX,
         fields::Fields,
-        http::call::{Builder, Call, Response, content, empty, invalid_parameter, json},
+        http::call::{Builder, Call, Response, content, empty, encode, encoded, invalid_parameter, json},
         instance::{Check, CheckedInstance},
         local::{Changed, NODE_MAINTENANCE, OwnInstance, SERVICE_MAINTENANCE},
         problem::Result,
@@ -35,14 +38,22 @@ const NO_REASON: &str =
     "Maintenance mode is enabled for this node, but no reason was provided. This is a default message.";
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
-    check_parameters(&call)?;
+    check_datacenter(&call)?;
     let local = &call.agent.local;
-    let view = view(&call);
+    let view = View::of_agent(&call)?;
+    let selection = Selection::of(&call, &shape::CHECK)?;
     let own = with_maintenance(&call, local.instances(None).collect()).await?;
-    let of_node = local.reported_node_checks();
-    let checks = of_node.iter().map(|check| view.node_check(&local.node.name, Check::of(check)));
-    let checks = checks.chain(own.iter().flat_map(|own| view.checks(own)));
-    Ok(json(&checks.map(|check| (check.id.clone(), check)).collect::<BTreeMap<_, _>>()))
+    let node = local.node.name.clone();
+    let of_node = || local.reported_node_checks();
+    let body = selection.render(&call.agent, of_node, move |of_node, selection| {
+        let checks = of_node
+            .iter()
+            .map(|check| view.node_check(&node, Check::of(check), Default::default()))
+            .chain(own.iter().flat_map(|own| view.checks(own)))
+            .filter(|check| selection.accepts(check));
+        encode(&BTreeMap::from_iter(checks.map(|check| (check.id.clone(), check))))
+    });
+    body.await.map(encoded)
 }
 
 /// Only the cluster knows the maintenance of instances.
@@ -56,7 +67,11 @@ async fn with_maintenance(
         let list = call.agent.catalog.list();
         let maintenance =
             list.instance(&instance.service, &instance.id).and_then(|one| one.maintenance.clone());
-        all.push(CheckedInstance { instance: Instance { maintenance, ..instance }, states: states.into() });
+        all.push(CheckedInstance {
+            instance: Instance { maintenance, ..instance },
+            states: states.into(),
+            revisions: Default::default(),
+        });
     }
     Ok(all)
 }
@@ -65,13 +80,13 @@ pub(in crate::serve) async fn health_by_id(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let own = with_maintenance(&call, call.agent.local.instance(&call.path[0]).into_iter().collect()).await?;
     let missing = || json!({"AggregatedStatus": "critical", "Service": null, "Checks": null});
-    Ok(health(&call, &own, "ServiceId", |mut found| found.pop().unwrap_or_else(missing)))
+    health(&call, &own, "ServiceId", |mut found| found.pop().unwrap_or_else(missing))
 }
 
 pub(in crate::serve) async fn health_by_name(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let own = with_maintenance(&call, call.agent.local.instances(Some(&call.path[0])).collect()).await?;
-    Ok(health(&call, &own, "ServiceName", Value::Array))
+    health(&call, &own, "ServiceName", Value::Array)
 }
 
 /// The worst of all checks decides the status code, for load balancers.
@@ -80,7 +95,7 @@ fn health(
     own: &[CheckedInstance],
     what: &str,
     body: impl FnOnce(Vec<Value>) -> Value,
-) -> Response {
+) -> Result<Response> {
     let (code, text) = match aggregate(own) {
         _ if own.is_empty() => (StatusCode::NOT_FOUND, format!("{what} {} Not Found", call.path[0])),
         (code, status) => (code, status.to_owned()),
@@ -88,15 +103,15 @@ fn health(
     let accepts_text =
         call.headers.get(ACCEPT).is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
     if call.query.text("format").map_or(accepts_text, |format| format == "text") {
-        return content("text/plain", text).with_status(code);
+        return Ok(content("text/plain", text).with_status(code));
     }
-    let view = view(call);
+    let view = View::of_agent(call)?;
     let entry = |one| {
         let status = aggregate(std::slice::from_ref(one)).1;
         let checks = view.all_checks(one).collect::<Vec<_>>();
         json!({"AggregatedStatus": status, "Service": view.service(one), "Checks": checks})
     };
-    json(&body(own.iter().map(entry).collect())).with_status(code)
+    Ok(json(&body(own.iter().map(entry).collect())).with_status(code))
 }
 
 fn aggregate(own: &[CheckedInstance]) -> (StatusCode, &'static str) {

@@ -1,15 +1,19 @@
-//! `/v1/agent/service/ID`: one instance of this agent. Its blocking queries use a hash of the content instead of an index.
+//! Reads of this agent's instances. Blocking queries for one of them use a hash of the content instead of an index.
+
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use super::{
-    agent::{unknown_service, view},
-    query::Read,
-    view::Service,
+    agent::unknown_service,
+    filter::shape,
+    query::{Read, check_datacenter},
+    selection::Selection,
+    view::{Service, View},
 };
 use crate::serve::{
-    http::call::{Builder, Call, Response, encode, header_text, json},
+    http::call::{Builder, Call, Response, encode, encoded, header_text, json},
     problem::Result,
 };
 
@@ -21,14 +25,26 @@ struct Hashed<'a> {
     content_hash: &'a str,
 }
 
+pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
+    check_datacenter(&call)?;
+    let view = View::of_agent(&call)?;
+    let own = || Vec::from_iter(call.agent.local.instances(None).map(|(instance, _)| instance));
+    let body = Selection::of(&call, &shape::SERVICE)?.render(&call.agent, own, move |own, selection| {
+        let services = own.iter().map(|one| view.service(one)).filter(|service| selection.accepts(service));
+        encode(&BTreeMap::from_iter(services.map(|service| (service.id.clone(), service))))
+    });
+    body.await.map(encoded)
+}
+
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
+    let view = View::of_agent(&call)?;
     let read = Read::of(&call)?;
     let agent = &call.agent;
     let id = &call.path[0];
     let mut changes = agent.local.check_changes.subscribe();
     loop {
         let (instance, _) = agent.local.instance(id).ok_or_else(|| unknown_service(id))?;
-        let service = view(&call).service(&instance);
+        let service = view.service(&instance);
         // It covers only what the caller may see.
         let hash = format!("{:.16x}", Sha256::digest(encode(&service)));
         if call.query.text("hash") != Some(&hash) || read.until(agent, changes.changed()).await?.is_none() {

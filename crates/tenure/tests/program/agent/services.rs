@@ -157,7 +157,7 @@ fn any_agent_deregisters_an_instance_unless_its_id_is_ambiguous() {
 }
 
 #[test]
-fn a_repeated_deregistration_removes_no_second_instance() {
+fn an_id_that_was_ambiguous_needs_its_node_from_then_on() {
     let server = Server::start();
     let [a, b, c] = ["a", "b", "c"].map(|node| Agent::start(&server.admin(), &["--node", node]));
     let deregister = |id: &str| a.put(&format!("/v1/agent/service/deregister/{id}"), json!({}));
@@ -168,7 +168,7 @@ fn a_repeated_deregistration_removes_no_second_instance() {
     deregister("2@b").ok();
     register(&c, with_ttl("1"));
     wait_for_ids(&a, "web", &["1", "2"]);
-    ["1", "2"].into_iter().for_each(|id| deregister(id).fails(404, "use ID@NODE"));
+    deregister("2").fails(404, "use ID@NODE");
     // A full name works again and again.
     wait_for("its agent has removed it", || b.get("/v1/agent/services").json() == json!({}));
     register(&b, with_ttl("2"));
@@ -261,15 +261,10 @@ fn wrong_registrations_are_refused_with_the_name_of_the_field() {
         (json!({"Prot": 80}), "field Prot: is unknown; did you mean Port?"),
         (json!({"Connect": {"Native": true}}), "Consul Connect is not supported"),
         (json!({"Connect": {"SidecarService": {}}}), "field Connect.SidecarService"),
-        (
-            json!({"Check": {"TCP": ":1", "Interval": "1s", "FailuresBeforeWarning": 1, "FailuresBeforeCritical": 3}}),
-            "field Check.FailuresBeforeWarning: is not supported",
-        ),
-        (json!({"token": "a"}), "field Token: Consul's ACLs are not supported"),
+        (json!({"Ports": [{"Name": "http", "Port": 80}]}), "field Ports: exactly one"),
         (json!({"Check": {"TTL": 10}}), "field Check.TTL: the unit is missing"),
         (json!({"Check": {"TTL": "1s", "TCP": ":1"}}), "field Check: needs exactly one of"),
         (json!({"Checks": [{"TTL": "1s"}, {"TCP": ":1"}]}), "field Checks[1].Interval: is missing"),
-        (json!({"Check": {"TCP": ":1", "Interval": "1ms"}}), "at least 100ms"),
         (json!({"Check": {"HTTP": "/", "Interval": "1s"}}), "field Check: the check needs a port"),
         (
             json!({"Check": {"HTTP": ":1/", "Interval": "1s", "Header": {"a": ["b\r\nc: d"]}}}),
@@ -278,7 +273,7 @@ fn wrong_registrations_are_refused_with_the_name_of_the_field() {
         (json!({"Check": {"UDP": ":1", "Interval": "1s"}}), "field Check.UDP: is not supported"),
         (json!({"Check": {"Args": ["true"], "Interval": "1s"}}), "commands never run from a request"),
         (json!({"Check": "command=true"}), "commands never run from a request"),
-        (json!({"Checks": vec![json!({"TTL": "1s"}); 17]}), "at most 16 checks"),
+        (json!({"Checks": vec![json!({"TTL": "1s"}); 257]}), "at most 256 checks"),
         (json!({"Checks": vec![json!({"TTL": "1s", "CheckID": "a"}); 2]}), "two checks have the same ID"),
     ] {
         let mut registration = json!({"Name": "web"});
@@ -302,8 +297,8 @@ fn missing_features_of_consul_are_named() {
         ("GET", "snapshot", 501, "tenure snapshot"),
         ("GET", "acl/tokens", 501, "ACLs"),
         ("GET", "health/connect/web", 501, "Connect"),
-        ("GET", "health/service/web?filter=a", 400, "parameter filter: is not supported"),
-        ("GET", "agent/services?filter=a", 400, "parameter filter: is not supported"),
+        ("GET", "health/service/web?filter=a", 400, "parameter filter: expected =="),
+        ("GET", "agent/services?filter=a", 400, "parameter filter: expected =="),
         ("GET", "health/service/web?dc=other", 400, "parameter dc: only dc1 exists"),
         ("GET", "health/service/web?wait=soon", 400, "parameter wait"),
         ("POST", "agent/service/register", 405, "use PUT, not POST"),

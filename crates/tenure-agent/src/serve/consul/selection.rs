@@ -1,0 +1,99 @@
+//! The parameters `filter` and `node-meta`, which select rows of a list. Lists with a filter are built on another thread, because the
+//! agent's own thread also renews leases.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use serde::{Serialize, Serializer};
+use serde_json::json;
+use tokio::{sync::oneshot, time::timeout};
+
+use super::{
+    filter::{Filter, shape::Shape},
+    view::{Node, View},
+};
+use crate::serve::{
+    context::Context,
+    http::{
+        access::Need,
+        call::{Call, invalid_parameter},
+    },
+    problem::{Problem, Result},
+};
+
+/// Other filters wait while one runs.
+const FILTER_TIME_MAX: Duration = Duration::from_secs(10);
+
+pub(super) struct Selection {
+    filter: Option<Filter>,
+    node_meta: BTreeMap<String, String>,
+    /// It is closed when the request no longer waits for the other thread.
+    request: Option<oneshot::Sender<()>>,
+}
+
+impl Selection {
+    /// Refuses to select by data that the caller may not see.
+    pub(super) fn of(call: &Call, row: &'static Shape) -> Result<Selection> {
+        let mut filter = None;
+        if let Some(text) = call.query.text("filter") {
+            call.caller.require(Need::ServiceLists)?;
+            filter = Some(Filter::parse(text, row).map_err(|why| invalid_parameter("filter", why))?);
+        }
+        // As in Consul, the last value of a key counts.
+        let pairs = call.query.all("node-meta").map(|pair| pair.split_once(':').unwrap_or((pair, "")));
+        let node_meta = BTreeMap::from_iter(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        if !node_meta.is_empty() || filter.as_ref().is_some_and(Filter::reads_details) {
+            call.caller.require(Need::Find)?;
+        }
+        Ok(Selection { filter, node_meta, request: None })
+    }
+
+    pub(super) fn accepts_all(&self) -> bool {
+        self.filter.is_none() && self.node_meta.is_empty()
+    }
+
+    pub(super) fn has_node_meta(&self) -> bool {
+        !self.node_meta.is_empty()
+    }
+
+    /// Applies `filter`.
+    pub(super) fn accepts(&self, row: &impl Serialize) -> bool {
+        let is_abandoned = self.request.as_ref().is_some_and(oneshot::Sender::is_closed);
+        !is_abandoned && self.filter.as_ref().is_none_or(|filter| filter.accepts(&json!(row)))
+    }
+
+    /// Encodes the rows that `filter` accepts, one at a time.
+    pub(super) fn list(&self, rows: impl Iterator<Item: Serialize>) -> Bytes {
+        let mut encoder = serde_json::Serializer::new(Vec::new());
+        encoder.collect_seq(rows.filter(|row| self.accepts(row))).expect("all keys are texts");
+        encoder.into_inner().into()
+    }
+
+    /// Applies `node-meta`.
+    pub(super) fn accepts_node(&self, view: &View, name: &str) -> bool {
+        if self.node_meta.is_empty() {
+            return true;
+        }
+        let meta = Node::meta(view, view.member(name));
+        self.node_meta.iter().all(|(key, value)| meta.get(key.as_str()) == Some(&value.as_str()))
+    }
+
+    /// Builds the body of a response. It calls `data` only when the filter can start, so that waiting requests need little memory.
+    pub(super) async fn render<T: Send + 'static>(
+        mut self,
+        agent: &Context,
+        data: impl FnOnce() -> T,
+        render: impl FnOnce(&T, &Selection) -> Bytes + Send + 'static,
+    ) -> Result<Bytes> {
+        if self.filter.is_none() {
+            return Ok(render(&data(), &self));
+        }
+        let _running = agent.filter_mutex.lock().await;
+        let (request, _waiting) = oneshot::channel();
+        self.request = Some(request);
+        let data = data();
+        timeout(FILTER_TIME_MAX, agent.compute(move || render(&data, &self))).await.map_err(|_| {
+            Problem::too_many(format!("the filter took longer than {FILTER_TIME_MAX:?}; use a simpler one"))
+        })?
+    }
+}

@@ -1,0 +1,117 @@
+//! The service `consul`, in which Consul lists its servers. With `--like-consul`, its instances are the members of the cluster.
+//!
+//! The cluster does not store these instances, so libraries and agents without the flag do not see them. Members have no leases, so each
+//! agent checks for itself whether they answer.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use hyper::Uri;
+use tenure_client::Client;
+use tokio::{sync::watch, time::sleep};
+
+use super::{
+    copies::catalog::Catalog,
+    instance::CheckedInstance,
+    local::{DETAILS, Details},
+};
+use crate::{
+    reports::status::{Connections, cluster_through},
+    services::{Health, Instance, Record, Revisions, State},
+    view::Member,
+};
+
+pub(super) const SERVICE: &str = "consul";
+
+/// Every agent asks every member, also over weak links.
+const PAUSE: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Servers {
+    instances: watch::Sender<Vec<Arc<CheckedInstance>>>,
+    /// Until then, a change needs no new index. So agents start with the same indexes.
+    was_read: AtomicBool,
+}
+
+impl Servers {
+    /// Empty unless [`Servers::run`] has reached the cluster. A member that does not answer is late.
+    pub(super) fn instances(&self) -> Vec<Arc<CheckedInstance>> {
+        self.was_read.store(true, Ordering::Relaxed);
+        self.instances.borrow().clone()
+    }
+
+    /// Like [`Servers::instances`], for the saved copy.
+    pub(super) fn to_save(&self) -> Vec<Arc<CheckedInstance>> {
+        self.instances.borrow().clone()
+    }
+
+    /// Shows saved members until the cluster has answered.
+    pub(super) fn restore(&self, saved: Vec<Arc<CheckedInstance>>) {
+        if self.instances.borrow().is_empty() {
+            self.instances.send_replace(saved);
+        }
+    }
+
+    pub(super) async fn run(self: Arc<Self>, client: Client, catalog: Arc<Catalog>) {
+        // The first list does not wait for a member that hangs.
+        let first = loop {
+            match client.member_list(false).await {
+                Ok(list) => break list.members,
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        };
+        self.replace(first.into_iter().map(|member| (member.into(), true)), &catalog);
+        let connections = Connections::default();
+        loop {
+            // An outage keeps the last list, as for all other services.
+            if let Ok(cluster) = cluster_through(&client, &connections).await {
+                let members = cluster.members.into_iter().map(|one| (one.member, one.status.is_some()));
+                self.replace(members, &catalog);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Takes the members, and whether each answers.
+    fn replace(&self, members: impl Iterator<Item = (Member, bool)>, catalog: &Catalog) {
+        let mut new: Vec<_> = members.filter_map(|(member, answers)| instance(&member, answers)).collect();
+        new.sort_by(|one, other| one.id.cmp(&other.id));
+        let old = self.instances.send_replace(new.clone());
+        let has_changed = old.iter().map(|one| &one.instance).ne(new.iter().map(|one| &one.instance));
+        if has_changed && self.was_read.load(Ordering::Relaxed) {
+            catalog.list().note_local_change(SERVICE);
+        }
+    }
+}
+
+/// `None` for a member that has never started.
+fn instance(member: &Member, answers: bool) -> Option<Arc<CheckedInstance>> {
+    let url: Uri = member.client_urls.iter().find_map(|url| url.parse().ok())?;
+    let details = Details { uses_node_address: true, ..Details::default() };
+    let details = serde_json::to_string(&details).expect("all keys are texts");
+    let record = Record {
+        address: url.host()?.trim_matches(['[', ']']).to_owned(),
+        port: url.port_u16(),
+        tags: Vec::new(),
+        meta: BTreeMap::from([(DETAILS.to_owned(), details)]),
+        health: Health::Healthy,
+        output: String::new(),
+    };
+    let instance = Instance {
+        service: SERVICE.to_owned(),
+        id: format!("{SERVICE}@{}", member.name),
+        state: if answers { State::Healthy } else { State::Late },
+        maintenance: None,
+        record,
+    };
+    // Members have no revisions. These are the same on all agents.
+    let revisions = Revisions { create: 1, modify: 1 };
+    Some(Arc::new(CheckedInstance { instance, states: Box::default(), revisions }))
+}
