@@ -21,69 +21,89 @@ mod consul_store;
 mod context;
 mod copies;
 mod dns;
-mod failures;
+mod external;
 mod fields;
 mod http;
 mod instance;
 mod json_memory;
 mod listen;
 mod local;
+mod member;
 mod metrics;
 mod nodes;
+mod own_instances;
 mod ports;
 mod problem;
 mod routes;
+mod servers;
+mod saved_copy;
 mod settings;
 mod state_dir;
 mod tokens;
+mod uuid;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tenure_client::Client;
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::sleep};
 
-use self::{certificate::Certificate, context::Context, state_dir::StateDir, tokens::Tokens};
+use self::{certificate::Certificate, context::Context, saved_copy::SavedCopy, state_dir::StateDir, tokens::Tokens};
 pub use self::{
     consul_store::keys::CONSUL_PREFIX,
+    nodes::Ending,
     settings::{Listen, Settings, StartError},
     tokens::Role,
 };
+
+/// The time in which the response to `leave` is sent, before the sockets close.
+const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(250);
 
 /// A running agent.
 #[must_use = "call `stop` to end it and leave its instances in the list"]
 pub struct Agent {
     context: Arc<Context>,
+    saved_copy: Arc<SavedCopy>,
     urls: Vec<String>,
-    dns_address: Option<SocketAddr>,
     needs_tokens: bool,
     tasks: JoinSet<()>,
 }
 
 impl Agent {
     /// Opens the sockets, and resumes the saved registrations. The cluster need not be reachable.
-    pub async fn start(client: Client, settings: Settings) -> Result<Agent, StartError> {
+    pub async fn start(client: Client, mut settings: Settings) -> Result<Agent, StartError> {
         settings.validate()?;
         let state_dir = StateDir::open(&settings.state_dir).map_err(StartError::System)?;
         let tokens = Tokens::load(&state_dir, &settings.token_files).map_err(StartError::Invalid)?;
         let certificate = settings.tls.clone().map(Certificate::load).transpose()?;
         let listeners = listen::bind(&settings, certificate.as_ref()).await?;
         let dns = dns::bind(&settings)?;
+        settings.dns = dns.as_ref().map(|sockets| sockets.address);
         let context = Arc::new(Context::new(client, settings, state_dir, tokens, certificate).await?);
-        context.local.start().await?;
-
         let mut tasks = JoinSet::new();
+        // The instances may wait for the node's name.
+        tasks.spawn(Arc::clone(&context.nodes).run());
+        context.local.start().await?;
+        let saved_copy = Arc::new(SavedCopy::open(Arc::clone(&context)).await);
+
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.catalog).keep_dropping_responses());
         tasks.spawn(Arc::clone(&context.leader_poll).run());
-        tasks.spawn(Arc::clone(&context.nodes).run());
         tasks.spawn(Arc::clone(&context.consul_store.watches).end_idle());
         tasks.spawn(Arc::clone(&context.local).note_running());
         tasks.spawn(Arc::clone(&context.local).follow_stages());
         tasks.spawn(Arc::clone(&context.sessions).keep_evicting());
-        tasks.spawn(failures::run(Arc::clone(&context)));
+        tasks.spawn(Arc::clone(&saved_copy).run());
+        tasks.spawn(own_instances::run(Arc::clone(&context)));
         tasks.spawn(consul::session_invalidation::run(Arc::clone(&context)));
         if let Some(certificate) = &context.certificate {
             tasks.spawn(Arc::clone(certificate).follow());
+        }
+        if context.settings.like_consul {
+            let servers = Arc::clone(&context.servers);
+            tasks.spawn(servers.run(context.client.clone(), Arc::clone(&context.catalog)));
+        }
+        if context.settings.like_consul {
+            tasks.spawn(Arc::clone(&context.local).remove_leftovers());
         }
         if context.settings.strict_sessions {
             tasks.spawn(Arc::clone(&context.sessions).start_early(context.client.clone()));
@@ -93,11 +113,10 @@ impl Agent {
         for listener in listeners {
             tasks.spawn(listener.serve(Arc::clone(&context)));
         }
-        let dns_address = dns.as_ref().map(|sockets| sockets.address);
         if let Some(sockets) = dns {
             tasks.spawn(sockets.serve(Arc::clone(&context)));
         }
-        Ok(Agent { context, urls, dns_address, needs_tokens, tasks })
+        Ok(Agent { context, saved_copy, urls, needs_tokens, tasks })
     }
 
     /// Where it serves HTTP, in the order of [`Settings::listen`].
@@ -107,7 +126,7 @@ impl Agent {
 
     /// The address on which the agent serves DNS, or `None` if DNS is disabled.
     pub fn dns_address(&self) -> Option<SocketAddr> {
-        self.dns_address
+        self.context.settings.dns
     }
 
     /// The name of the agent's node. Its instances have the ID `ID@NODE` in the cluster.
@@ -127,11 +146,24 @@ impl Agent {
 
     /// Reads the certificate and [`Settings::service_files`] again. If one of them is invalid, its old content remains in effect.
     pub async fn reload(&self) -> Result<(), StartError> {
-        let certificate = match &self.context.certificate {
-            Some(certificate) => certificate.reload(),
-            None => Ok(()),
-        };
-        self.context.local.load_files().await.and(certificate)
+        self.context.reload().await
+    }
+
+    /// Waits until the agent has ended its registrations by itself. Then call [`Agent::stop`]. The agent accepts `/v1/agent/leave` only
+    /// while such a future exists.
+    pub fn ended(&self) -> impl Future<Output = Ending> {
+        let mut ending = self.context.nodes.ending.subscribe();
+        async move {
+            let ending = ending.wait_for(Option::is_some).await.ok().and_then(|ending| ending.clone());
+            sleep(LAST_RESPONSE_WAIT).await;
+            ending.expect("the agent has the sender")
+        }
+    }
+
+    /// Removes the agent's instances and its node from the cluster, as `/v1/agent/leave` does. Then call [`Agent::stop`].
+    pub async fn leave(&self) -> Result<(), StartError> {
+        let _allows_leaving = self.ended();
+        self.context.nodes.leave().await.map_err(|problem| StartError::system("leave", problem))
     }
 
     /// Closes the sockets, and sends pending touches of web sessions. The instances stay in the list until their leases expire, so that a
@@ -139,6 +171,7 @@ impl Agent {
     pub async fn stop(mut self) {
         self.tasks.shutdown().await;
         self.context.local.detach().await;
+        self.saved_copy.close().await;
         self.context.sessions.close().await;
     }
 }

@@ -41,6 +41,8 @@ mod address;
 mod changes;
 mod check;
 mod check_state;
+#[cfg(feature = "serve")]
+pub(crate) mod external;
 mod gate;
 mod health;
 mod instance;
@@ -49,10 +51,13 @@ mod late;
 mod lease;
 mod listing;
 pub(crate) mod node;
+#[cfg(feature = "serve")]
+pub(crate) mod node_leases;
 mod notation;
 mod outcome;
 mod plan;
 mod probe;
+mod reach;
 mod reconcile;
 mod registration;
 mod removal;
@@ -76,19 +81,20 @@ use tokio::sync::{Semaphore, oneshot, watch};
 pub(crate) use self::{
     check_state::CheckStatus,
     listing::list as list_instances,
-    probe::Reach,
+    reach::Reach,
     reconcile::{StageSink, Start},
     registration::Handle,
     removal::Removal,
 };
 #[cfg(feature = "serve")]
 pub(crate) use self::{
+    changes::{Causes, KeyChanges, Revisions},
     check_state::{CheckState, unpack_checks},
     instance::NAME_BYTES_MAX,
     outcome::Outcome,
     registration::Outcomes,
     removal::Why,
-    spec::{Action, HttpRequest},
+    spec::{Action, HttpRequest, Redirects},
     stage_cell::{StageCell, StageQueue},
     state_start::{StateStart, state_starts},
     status::Stage,
@@ -126,7 +132,7 @@ const STALL_WAIT: Duration = Duration::from_millis(500);
 /// The services of a cluster. Use one value per process, so that all its instances share messages for renewals.
 #[derive(Clone)]
 pub struct Services {
-    client: Client,
+    pub(crate) client: Client,
     group: LeaseGroup,
     key_poll: KeyPoll,
     rounds: Arc<Semaphore>,
@@ -336,6 +342,12 @@ impl Services {
             stop,
             task: tokio::spawn(registrar.run(Arc::clone(&self.rounds), stopped)),
         }
+    }
+
+    /// Keeps all registrations from sending requests until the result is dropped. Call it before the first one starts.
+    #[cfg(feature = "serve")]
+    pub(crate) fn pause(&self) -> tokio::sync::OwnedSemaphorePermit {
+        Arc::clone(&self.rounds).try_acquire_many_owned(ROUNDS_MAX as u32).expect("no registration has started")
     }
 
     /// Runs the checks of a node, and registers nothing. `states` gets the labels with their results, followed by those without a check.

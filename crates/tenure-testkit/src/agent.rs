@@ -85,9 +85,14 @@ impl TestCluster {
 impl TestAgent {
     async fn run(self, client: Client, settings: Settings) {
         let agent = Agent::start(client, settings).await.expect("the agent starts");
-        self.must_stop.notified().await;
+        let was_asked = tokio::select! {
+            () = self.must_stop.notified() => true,
+            _ = agent.ended() => false,
+        };
         agent.stop().await;
-        self.has_stopped.notify_one();
+        if was_asked {
+            self.has_stopped.notify_one();
+        }
     }
 
     /// Stops the agent as SIGTERM does. Then kill or restart its host.

@@ -1,41 +1,73 @@
-//! Maintains the list of *nodes*, Consul's term for the running agents. Each node has a key that is attached to its own lease.
+//! Maintains the list of *nodes*, Consul's term for the machines of agents and of external services. A running agent has a key that is
+//! attached to its own lease, and a record that outlives it.
 //!
-//! An agent joins the list when a caller needs it, when its node has checks, when another agent has joined, or when there are sessions. So
-//! a cluster whose users need neither Consul's nodes nor its sessions has no such leases.
+//! An agent joins the list with `--like-consul` or `--node-meta`, when a caller needs it, when its node has checks, when another agent has
+//! joined, or when there are sessions. So a cluster whose users need neither Consul's nodes nor its sessions has no such leases.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+mod join;
+mod name;
+mod removal;
+mod roster;
 
-use tenure_client::{
-    Cache, Client, Get, LeaseId, Put,
-    leases::{Granted, NewLease},
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
+
+use tenure_client::{Cache, CacheFollower, Client, LeaseId};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
 
+use self::roster::Roster;
+pub(super) use super::member::{Member, MemberStatus, Members};
 use super::{
-    consul_store::keys::{self, NODES, SESSIONS},
-    copies::catalog::Catalog,
+    copies::{
+        catalog::Catalog,
+        history::{self, KeyHistory},
+        index::Source,
+    },
     local::Local,
     problem::{Problem, Result},
     settings::Settings,
 };
 pub(super) use crate::services::node::Node;
+use crate::services::{KeyChanges, node::NODES};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The server logs each refusal. A caller who needs the list ends this pause.
 const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(600);
 
-/// The first agent gives the others this much time to follow, before it shows the list.
-const OTHERS_WAIT: Duration = Duration::from_millis(300);
+/// How long a request waits until the copy shows its write.
+const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The prefix of both the agents' keys and the records, so that one copy has them at the same revision.
+const NODES_AND_RECORDS: &str = "/consul/node";
+
+/// Why an agent asks its program to stop it; see [`Agent::ended`](super::Agent::ended).
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Ending {
+    /// A caller has asked it to leave.
+    #[error("the agent has left the cluster")]
+    Left,
+    /// Another running agent has its name.
+    #[error(
+        "the agent at {address:?} already runs as the node {node:?}; give each agent its own --node and --state-dir"
+    )]
+    NameInUse { node: String, address: String },
+}
 
 pub(super) struct Nodes {
     client: Client,
     local: Arc<Local>,
     catalog: Arc<Catalog>,
     ttl: Duration,
-    /// False for the agent of a console, which is no node unless it is asked.
+    like_consul: bool,
+    /// False for the agent of a console, which is no node unless it is asked, and never has a record.
     follows_others: bool,
     /// Whether a caller has needed the list. Each new need sends it again.
     is_needed: watch::Sender<bool>,
@@ -43,8 +75,14 @@ pub(super) struct Nodes {
     own: watch::Sender<Option<Result<LeaseId>>>,
     /// From the loss of this node's lease until the agent reaches the cluster again.
     loss: watch::Sender<Option<Problem>>,
-    /// The last copy, in the order of the names.
-    pub(super) list: watch::Sender<Vec<Node>>,
+    roster: Mutex<Roster>,
+    /// The revision of `roster`, or 0 before the first read.
+    revision: watch::Sender<i64>,
+    members: watch::Sender<Members>,
+    /// See [`Nodes::pin_own`].
+    is_own_pinned: watch::Sender<bool>,
+    is_leaving: watch::Sender<bool>,
+    pub(super) ending: watch::Sender<Option<Ending>>,
 }
 
 impl Nodes {
@@ -54,21 +92,31 @@ impl Nodes {
         catalog: &Arc<Catalog>,
         settings: &Settings,
     ) -> Nodes {
+        let always_joins = settings.like_consul || !settings.node_meta.is_empty();
         Nodes {
             client,
             local: Arc::clone(local),
             catalog: Arc::clone(catalog),
             ttl: settings.ttl,
-            follows_others: settings.instance_count_max > 0,
-            is_needed: watch::Sender::new(false),
+            like_consul: settings.like_consul,
+            follows_others: always_joins || settings.instance_count_max > 0,
+            is_needed: watch::Sender::new(always_joins),
             own: watch::Sender::new(None),
             loss: watch::Sender::new(None),
-            list: watch::Sender::default(),
+            roster: Mutex::default(),
+            revision: watch::Sender::default(),
+            members: watch::Sender::default(),
+            is_own_pinned: watch::Sender::default(),
+            is_leaving: watch::Sender::default(),
+            ending: watch::Sender::default(),
         }
     }
 
     /// Waits until this node is in the list.
     pub(super) async fn join(&self) -> Result<()> {
+        if let Some(ending) = &*self.ending.borrow() {
+            return Err(Problem::unavailable(ending));
+        }
         let mut own = self.own.subscribe();
         if !matches!(*own.borrow_and_update(), Some(Ok(_))) {
             self.is_needed.send_replace(true);
@@ -90,7 +138,7 @@ impl Nodes {
         let _ = self.own.subscribe().wait_for(|own| own.as_ref().is_some_and(has_joined)).await;
     }
 
-    /// Whether this node is in the list. Only then is the list kept up to date.
+    /// Whether this node is in the list.
     pub(super) fn has_joined(&self) -> bool {
         matches!(*self.own.borrow(), Some(Ok(_)))
     }
@@ -102,16 +150,78 @@ impl Nodes {
         lost.ok().and_then(|loss| loss.clone()).expect("it was waited for")
     }
 
-    pub(super) fn find(&self, name: &str) -> Option<Node> {
-        let list = self.list.borrow();
-        let name = name.to_lowercase();
-        list.binary_search_by(|node| node.name.to_lowercase().cmp(&name)).ok().map(|at| list[at].clone())
+    /// The last copy. Only with `--like-consul` does it have the nodes that have failed or left.
+    pub(super) fn members(&self) -> Members {
+        self.members.borrow().clone()
     }
 
-    /// Whether this node is the first in the list, which cleans up sessions for the whole cluster. If a full store keeps all nodes out
-    /// of the list, each counts as the first.
+    pub(super) fn member(&self, name: &str) -> Option<Arc<Member>> {
+        super::member::find(&self.members.borrow(), name).cloned()
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Members> {
+        self.members.subscribe()
+    }
+
+    /// Shows saved members until the cluster has answered. They decide nothing about sessions or names.
+    pub(super) fn restore(&self, saved: Vec<Member>) {
+        if *self.revision.borrow() == 0 {
+            let names = saved.iter().map(|member| member.record.name.to_lowercase()).collect();
+            self.publish(saved.into_iter().map(Arc::new), names);
+        }
+    }
+
+    /// While it is pinned, this agent's node is shown as alive and with its current checks. Call it again when they change.
+    pub(super) fn pin_own(&self, is_pinned: bool) {
+        if self.is_own_pinned.send_replace(is_pinned) || is_pinned {
+            let members =
+                if *self.revision.borrow() == 0 { self.members().to_vec() } else { self.roster().members() };
+            self.publish(members.into_iter(), [self.local.node.name.to_lowercase()].into());
+        }
+    }
+
+    fn pinned(&self, member: Arc<Member>) -> Arc<Member> {
+        if !*self.is_own_pinned.borrow() || member.record.name != self.local.node.name {
+            return member;
+        }
+        let checks = self.local.node_checks().borrow().clone();
+        Arc::new(Member { status: MemberStatus::Alive, checks, ..Member::clone(&member) })
+    }
+
+    /// Waits until the first read has succeeded or failed, unless saved members are shown.
+    pub(super) async fn until_read(&self) {
+        if self.follows_others && self.members().is_empty() {
+            let mut own = self.own.subscribe();
+            tokio::select! {
+                () = self.wait_for_revision(1) => {}
+                _ = own.wait_for(Option::is_some) => {}
+            }
+        }
+    }
+
+    /// Waits briefly until the copy has a change of a node that was made at this revision.
+    pub(super) async fn wait_for_revision(&self, revision: i64) {
+        let _ = timeout(VISIBLE_WAIT_MAX, self.until_revision(revision)).await;
+    }
+
+    async fn until_revision(&self, revision: i64) {
+        let _ = self.revision.subscribe().wait_for(|reached| *reached >= revision).await;
+    }
+
+    /// The running agent with this name.
+    pub(super) fn find(&self, name: &str) -> Option<Node> {
+        Some(self.roster().entry(name).agent?.value)
+    }
+
+    /// All running agents.
+    pub(super) fn agents(&self) -> Vec<Node> {
+        self.roster().agents().cloned().collect()
+    }
+
+    /// Whether this is the first running agent in the list, which cleans up sessions for the whole cluster. If a full store keeps all
+    /// agents out of the list, each counts as the first.
     pub(super) fn is_first(&self) -> bool {
-        match (&*self.own.borrow(), self.list.borrow().first()) {
+        match (&*self.own.borrow(), self.roster().agents().next()) {
             (Some(Ok(lease)), Some(first)) => lease.0 == first.lease,
             (Some(Err(problem)), None) => problem.is_store_full(),
             _ => false,
@@ -123,14 +233,35 @@ impl Nodes {
         self.own.subscribe()
     }
 
+    /// Runs until the agent leaves, or is refused.
     pub(super) async fn run(self: Arc<Self>) {
+        let mut is_leaving = self.is_leaving.subscribe();
+        let holder = tokio::select! {
+            holder = self.keep_taking_part() => holder,
+            _ = is_leaving.wait_for(|is_leaving| *is_leaving) => return,
+        };
+        self.give_way(holder).await;
+    }
+
+    /// Returns the other agent that has this one's name.
+    async fn keep_taking_part(&self) -> Node {
         let mut is_needed = self.is_needed.subscribe();
         loop {
             if !self.follows_others {
                 let _ = is_needed.wait_for(|is_needed| *is_needed).await;
             }
-            let Err(problem) = self.take_part().await;
+            let problem = match self.take_part().await {
+                Ok(holder) => return holder,
+                Err(problem) => problem,
+            };
+            // A full store or a missing permission must not keep the instances from being renewed.
+            if !problem.is_unavailable() && self.local.admission.grant() {
+                tracing::warn!(error = %problem, "cannot list this node, so a second agent with its name is not refused");
+            }
             let is_forbidden = problem.is_forbidden();
+            if is_forbidden {
+                self.restore(Vec::new());
+            }
             is_needed.mark_unchanged();
             let was_listed = matches!(self.own.send_replace(Some(Err(problem.clone()))), Some(Ok(_)));
             if was_listed || !problem.is_unavailable() {
@@ -143,111 +274,68 @@ impl Nodes {
         }
     }
 
-    async fn take_part(&self) -> Result<Infallible> {
-        let copy = self.client.cache(NODES).open().await?;
-        let revision = self.update(&copy).await?;
-        self.loss.send_replace(None);
-        let is_alone = self.list.borrow().is_empty();
-        let mut is_needed = self.is_needed.subscribe();
-        let mut checks = self.local.node_checks();
-        if is_alone && !self.has_sessions().await? {
-            tokio::select! {
-                () = copy.changed(revision) => {}
-                _ = is_needed.wait_for(|is_needed| *is_needed) => {}
-                _ = checks.wait_for(|checks| !checks.is_empty()) => {}
-            }
-        }
-        let granted = self.lease().await?;
-        let alive = self.client.hold(&granted, None);
-        let lease = granted.id();
-        let mut revision = self.write(lease, &copy).await?;
-        if is_alone {
-            sleep(OTHERS_WAIT).await;
-            revision = self.update(&copy).await?;
-        }
-        self.own.send_replace(Some(Ok(lease)));
-        let follow = async {
-            while self.find(&self.local.node.name).is_some_and(|listed| listed.lease == lease.0) {
-                let has_new_checks = tokio::select! {
-                    () = copy.changed(revision) => false,
-                    _ = checks.changed() => true,
-                };
-                let listed = async {
-                    if has_new_checks { self.write(lease, &copy).await } else { self.update(&copy).await }
-                };
-                match listed.await {
-                    Ok(listed_at) => revision = listed_at,
-                    // The node keeps its lease, and so its sessions, while it cannot write.
-                    Err(problem) if has_new_checks && !problem.is_forbidden() => {
-                        sleep(RETRY_PAUSE).await;
-                        checks.mark_changed();
-                    }
-                    Err(problem) => return problem,
-                }
-            }
-            Problem::unavailable("the agent is no longer in the list of nodes")
+    async fn take_part(&self) -> Result<Node> {
+        let open = |prefix| self.client.cache(prefix).max_stale(Duration::MAX).open();
+        let (copy, has_records) = match open(NODES_AND_RECORDS).await {
+            Err(error) if error.is_permission_denied() => (open(NODES).await?, false),
+            copy => (copy?, true),
         };
-        Err(tokio::select! {
-            problem = follow => problem,
-            loss = alive.lost() => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
-        })
-    }
-
-    /// Only agents in the list end sessions. Otherwise, those of a node that has left would live on, and end whenever an agent joins.
-    async fn has_sessions(&self) -> Result<bool> {
-        match self.client.get(Get::prefix(SESSIONS).count_only()).await.map_err(Problem::from) {
-            // This agent could not end them.
-            Err(problem) if problem.is_forbidden() => Ok(false),
-            response => Ok(response?.count > 0),
+        let mut changes = copy.follow();
+        let prefix = if has_records { NODES_AND_RECORDS } else { NODES };
+        let history = KeyHistory::start(&self.client, prefix, Source::Nodes);
+        self.update(&copy, &mut changes, &history).await?;
+        self.loss.send_replace(None);
+        tokio::select! {
+            Err(problem) = self.follow(&copy, changes, &history) => Err(problem),
+            holder = self.join_and_stay(has_records && self.follows_others) => holder,
         }
     }
 
-    /// After a restart or an outage, the node keeps its lease, and so its sessions.
-    async fn lease(&self) -> Result<Granted> {
-        let name = &self.local.node.name;
-        let listed = self.client.get(Get::key(keys::node(name))).await?.kvs;
-        let old: Vec<_> =
-            listed.iter().filter(|record| record.lease != 0).map(|record| LeaseId(record.lease)).collect();
-        if let Some(granted) = self.client.renew_leases(&old).await?.pop() {
-            if let Some(other) = self.find(name).filter(|listed| listed.address != self.local.node.address) {
-                tracing::warn!(address = ?other.address, "this node was at another address; if that agent still runs, change --node");
+    async fn follow(
+        &self,
+        copy: &Cache,
+        mut changes: CacheFollower,
+        history: &KeyHistory,
+    ) -> Result<Infallible> {
+        loop {
+            tokio::select! {
+                () = changes.changed() => {}
+                () = history.until_complete(), if !history.is_complete() => {}
             }
-            return Ok(granted);
+            self.update(copy, &mut changes, history).await?;
         }
-        let lease =
-            NewLease { ttl_ms: self.ttl.as_millis() as u64, holder: name.clone(), ..NewLease::default() };
-        Ok(self.client.grant_lease(lease).await?)
     }
 
-    fn describe(&self, lease: LeaseId) -> Node {
-        let node = &self.local.node;
-        let version = env!("CARGO_PKG_VERSION").to_owned();
-        let checks = self.local.node_checks().borrow().clone();
-        Node { name: node.name.clone(), address: node.address.clone(), version, checks, lease: lease.0 }
+    async fn update(&self, copy: &Cache, changes: &mut CacheFollower, history: &KeyHistory) -> Result<()> {
+        let revision = copy.get(NODES).await?.revision;
+        let update = changes.take();
+        // On a runtime with several threads, the copy may have changed in between.
+        let revision = update.written.iter().map(|one| one.mod_revision).fold(revision, i64::max);
+        let mut keys = KeyChanges::default();
+        keys.add(&update, revision);
+        let _ = timeout(history::WAIT_MAX, history.look_up(keys)).await;
+        let names = self.roster().update(&update);
+        let members = self.roster().members();
+        self.publish(members.into_iter(), names);
+        self.catalog.list().advance(history.is_complete().then(|| history.take()));
+        self.revision.send_replace(revision);
+        Ok(())
     }
 
-    /// Returns when the list has the node, with the revision of the list.
-    async fn write(&self, lease: LeaseId, copy: &Cache) -> Result<i64> {
-        let own = self.describe(lease);
-        if self.find(&own.name).as_ref() != Some(&own) {
-            let value = serde_json::to_vec(&own).expect("all keys are texts");
-            let written = self.client.put(Put::new(keys::node(&own.name), value).lease(lease)).await?;
-            let visible = copy.changed(written.header.unwrap_or_default().revision - 1);
-            timeout(self.ttl, visible)
-                .await
-                .map_err(|_| Problem::unavailable("the list of nodes is out of date"))?;
+    /// `names` are those of the nodes that have changed, in lower case.
+    fn publish(&self, members: impl Iterator<Item = Arc<Member>>, mut names: BTreeSet<String>) {
+        if *self.revision.borrow() == 0 {
+            names.extend(self.members().iter().map(|saved| saved.record.name.to_lowercase()));
         }
-        self.update(copy).await
+        let members = members.map(|member| self.pinned(member));
+        let members: Members = members.filter(|member| self.like_consul || !member.is_down()).collect();
+        if self.members() != members {
+            self.members.send_replace(members);
+            self.catalog.list().note_change_of_nodes(&names);
+        }
     }
 
-    /// Returns the revision of the list.
-    async fn update(&self, copy: &Cache) -> Result<i64> {
-        let records = copy.list(NODES).await?;
-        let list: Vec<_> = records.value.iter().filter_map(Node::decode).collect();
-        if *self.list.borrow() != list {
-            self.list.send_replace(list);
-            self.catalog.list().note_change_of_nodes();
-        }
-        Ok(records.revision)
+    fn roster(&self) -> MutexGuard<'_, Roster> {
+        self.roster.lock().expect("nothing panics while it is locked")
     }
 }

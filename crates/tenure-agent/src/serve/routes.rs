@@ -58,8 +58,11 @@ routes! {
     GET    "/ui/"                                         Nothing       console::file;
     GET    "/ui/{*file}"                                  Nothing       console::file;
 
-    GET    "/v1/agent/self"                               ServiceLists  consul::agent::itself;
-    GET    "/v1/agent/services"                           ServiceLists  consul::agent::services;
+    GET    "/v1/agent/self"                               ServiceLists  consul::membership::itself;
+    PUT    "/v1/agent/reload"                             Admin         consul::membership::reload;
+    PUT    "/v1/agent/leave"                              Admin         consul::membership::leave;
+    PUT    "/v1/agent/force-leave/{node}"                 Admin         consul::membership::force_leave;
+    GET    "/v1/agent/services"                           ServiceLists  consul::service::list;
     GET    "/v1/agent/checks"                             ServiceLists  consul::checks::list;
     GET    "/v1/agent/service/{*id}"                      ServiceLists  consul::service::read;
     PUT    "/v1/agent/service/register"                   App           consul::agent::register;
@@ -75,6 +78,8 @@ routes! {
     PUT    "/v1/agent/check/fail/{*check}"                App           consul::checks::fail;
     PUT    "/v1/agent/check/update/{*check}"              App           consul::checks::update;
     GET    "/v1/status/leader"                            Nothing       consul::agent::leader;
+    PUT    "/v1/catalog/register"                         App           consul::external::register;
+    PUT    "/v1/catalog/deregister"                       App           consul::external::deregister;
     GET    "/v1/catalog/services"                         Nothing       consul::catalog::services;
     GET    "/v1/catalog/service/{service}"                ServiceLists  consul::catalog::service;
     GET    "/v1/catalog/datacenters"                      ServiceLists  consul::catalog::datacenters;

@@ -1,6 +1,7 @@
 //! The settings of an agent, and why it cannot start. Errors name the flags of `tenure agent`.
 
 use std::{
+    collections::BTreeMap,
     ffi::OsString,
     fmt,
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -12,7 +13,8 @@ use std::{
 use ipnet::IpNet;
 use tenure_client::limits::TTL_MIN;
 
-use super::tokens::Role;
+use super::{member::check_meta, tokens::Role};
+use crate::services::node::REAP_AFTER;
 
 /// The configuration of an agent. Start with [`Settings::new`], and change the fields that you need.
 #[derive(Debug, Clone)]
@@ -72,6 +74,19 @@ pub struct Settings {
     pub requires_node_names: bool,
     /// The servers that resolve host names outside the agent's domains.
     pub dns_resolvers: Vec<SocketAddr>,
+    /// Checks, nodes, DNS and Consul's API behave as in Consul, where they differ by default.
+    pub like_consul: bool,
+    /// Replaces [`Settings::grace`] if [`Settings::like_consul`] is set. The default is 72 h.
+    pub grace_like_consul: Duration,
+    /// The metadata of the agent's node.
+    pub node_meta: BTreeMap<String, String>,
+    /// Instances become late this long after the agent stops, if that is earlier than [`Settings::ttl`]. It does not change when they
+    /// are removed, or when sessions end.
+    pub critical_after: Option<Duration>,
+    /// The oldest copy from which DNS, `/v1/catalog/` and `/v1/health/` answer, unless a request has `stale`. By default, there is no limit.
+    pub max_stale: Option<Duration>,
+    /// The name with which the client logs in. An agent does not serve the copy that it has saved as another user.
+    pub user: Option<String>,
 }
 
 /// An address for HTTP.
@@ -84,14 +99,14 @@ pub enum Listen {
     Unix(PathBuf),
 }
 
-/// The error when an agent cannot start, or cannot reload its files.
+/// The error when an agent cannot start, reload its files, or leave.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// A setting or a file is wrong.
     #[error("{0}")]
     Invalid(String),
-    /// A port or a file cannot be used.
+    /// A port, a file or the cluster cannot be used.
     #[error("{0}")]
     System(String),
 }
@@ -134,6 +149,12 @@ impl Settings {
             instance_count_max: 20_000,
             requires_node_names: false,
             dns_resolvers: Vec::new(),
+            like_consul: false,
+            grace_like_consul: REAP_AFTER,
+            node_meta: BTreeMap::new(),
+            critical_after: None,
+            max_stale: None,
+            user: None,
         }
     }
 
@@ -170,7 +191,13 @@ impl Settings {
         if self.ttl < TTL_MIN || self.session_max_stale < Duration::from_millis(100) {
             return invalid("--ttl and --session-max-stale must be at least 100ms".to_owned());
         }
-        Ok(())
+        if self.critical_after.is_some_and(|time| time < TTL_MIN) {
+            return invalid("--critical-after must be at least 100ms".to_owned());
+        }
+        if let Some(key) = self.node_meta.keys().find(|key| key.starts_with("consul-")) {
+            return invalid(format!("--node-meta: the key {key:?} has the reserved prefix consul-"));
+        }
+        check_meta(&self.node_meta).or_else(|why| invalid(format!("--node-meta: {why}")))
     }
 
     pub(super) fn uses_tls(&self, listen: &Listen) -> bool {
@@ -237,6 +264,14 @@ mod tests {
         assert_eq!("unix:///run/a.sock".parse(), Ok(Listen::Unix("/run/a.sock".into())));
         for text in ["", ":85", "127.0.0.1", "db:85", "tcp://127.0.0.1:85", "unix:", "65536"] {
             assert!(text.parse::<Listen>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_metadata_is_refused() {
+        for (key, value_len) in [("", 1), ("a b", 1), ("consul-version", 1), ("rack", 513)] {
+            let meta = [(key.to_owned(), "x".repeat(value_len))].into();
+            assert!(refusal(|settings| settings.node_meta = meta).starts_with("--node-meta: "), "{key}");
         }
     }
 

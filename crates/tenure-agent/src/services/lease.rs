@@ -38,13 +38,11 @@ pub(super) enum Lease {
     Grouped {
         lease: GroupLease,
         is_lost: bool,
+        /// An earlier process has granted it with another TTL or grace period.
+        has_other_terms: bool,
     },
     /// etcd has no messages that renew several leases, and does not say why a lease has ended.
-    Single {
-        lease: KeepAlive,
-        until: Deadline,
-        end: Option<End>,
-    },
+    Single { lease: KeepAlive, until: Deadline, end: Option<End> },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,7 +87,6 @@ impl Lease {
         grace: Duration,
         Protection { is_holder_only: holder_only, is_reserved: reserved }: Protection,
     ) -> Result<Lease, ClientError> {
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let holder = name.to_string();
         let lease = NewLease {
             ttl_ms: ms(ttl),
@@ -99,7 +96,7 @@ impl Lease {
             reserved,
             ..NewLease::default()
         };
-        Ok(Lease::keep(client, group, &client.grant_any(lease).await?))
+        Ok(Lease::keep(client, group, &client.grant_any(lease).await?, false))
     }
 
     /// Renews the lease of an earlier registration from now on, or says why it has ended.
@@ -107,20 +104,25 @@ impl Lease {
         client: &Client,
         group: &LeaseGroup,
         id: LeaseId,
+        ttl: Duration,
+        grace: Duration,
     ) -> Result<Result<Lease, End>, ClientError> {
         let renewed = match client.renew_any(&[id]).await {
             Err(error) if error.is_permission_denied() => return Ok(Err(End::Lost(error.to_string()))),
             renewed => renewed?.pop(),
         };
         match renewed {
-            Some(grant) => Ok(Ok(Lease::keep(client, group, &grant))),
+            Some(grant) => {
+                let terms = grant.details().map(|granted| (granted.lease.ttl_ms, granted.lease.grace_ms));
+                Ok(Ok(Lease::keep(client, group, &grant, terms != Some((ms(ttl), ms(grace))))))
+            }
             None => Ok(Err(End::of_lease(client, id).await?.unwrap_or_else(End::expired))),
         }
     }
 
-    fn keep(client: &Client, group: &LeaseGroup, grant: &AnyGrant) -> Lease {
+    fn keep(client: &Client, group: &LeaseGroup, grant: &AnyGrant, has_other_terms: bool) -> Lease {
         match grant.details() {
-            Some(granted) => Lease::Grouped { lease: group.keep(granted), is_lost: false },
+            Some(granted) => Lease::Grouped { lease: group.keep(granted), is_lost: false, has_other_terms },
             None => Lease::Single { lease: client.hold_any(grant), until: grant.deadline(), end: None },
         }
     }
@@ -144,7 +146,7 @@ impl Lease {
     /// Waits until the lease is no longer renewed. It is cancel-safe.
     pub(super) async fn lost(&mut self) {
         match self {
-            Lease::Grouped { lease, is_lost } => {
+            Lease::Grouped { lease, is_lost, .. } => {
                 lease.gone().await;
                 *is_lost = true;
             }
@@ -162,6 +164,10 @@ impl Lease {
                 });
             }
         }
+    }
+
+    pub(super) fn has_other_terms(&self) -> bool {
+        matches!(self, Lease::Grouped { has_other_terms: true, .. })
     }
 
     /// Whether [`Lease::lost`] has returned.
@@ -185,6 +191,10 @@ impl Lease {
             },
         }
     }
+}
+
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// All matching rows of the lease table. etcd has none.

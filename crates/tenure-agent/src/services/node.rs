@@ -1,4 +1,10 @@
-//! The stored form of a *node*, Consul's term for a running agent. Agents write it, and the report of problems also reads it.
+//! The stored forms of a *node*, Consul's term for the machine of an agent or of an external service. Agents write them, and the report
+//! of problems also reads them.
+//!
+//! A [`Node`] is attached to the agent's lease, and means that the agent runs. A `NodeRecord` outlives the agent.
+
+#[cfg(feature = "serve")]
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tenure_client::mvccpb::KeyValue;
@@ -6,8 +12,14 @@ use tenure_client::mvccpb::KeyValue;
 use super::check_state::CheckState;
 
 pub(crate) const NODES: &str = "/consul/nodes/";
+#[cfg(feature = "serve")]
+pub(crate) const RECORDS: &str = "/consul/node-records/";
 
-/// The value of a node's key.
+/// How long the record of a stopped agent is kept. This is Consul's default.
+#[cfg(feature = "serve")]
+pub(crate) const REAP_AFTER: Duration = Duration::from_secs(72 * 3600);
+
+/// The value of a running agent's key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) name: String,
@@ -15,8 +27,41 @@ pub(crate) struct Node {
     pub(crate) version: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) checks: Vec<CheckState>,
+    /// The UUID in its state directory. Older agents have none.
+    #[serde(default)]
+    pub(crate) id: String,
+    /// A hash of the path of its state directory.
+    #[serde(default)]
+    pub(crate) directory: String,
+    /// It renews its lease every few seconds, and does not share its name.
+    #[serde(default)]
+    pub(crate) guards_name: bool,
     #[serde(skip)]
     pub(crate) lease: i64,
+}
+
+/// The durable record of a node.
+#[cfg(feature = "serve")]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct NodeRecord {
+    /// A UUID. An external node needs none.
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) address: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tagged_addresses: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) meta: BTreeMap<String, String>,
+    /// It has no agent, and was written to the catalog.
+    #[serde(rename = "external", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_external: bool,
+    /// Only for an external node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) checks: Vec<CheckState>,
+    /// Its agent was removed with `leave` or `force-leave`.
+    #[serde(rename = "left", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_left: bool,
 }
 
 impl Node {
@@ -26,7 +71,24 @@ impl Node {
     }
 }
 
+#[cfg(feature = "serve")]
+impl NodeRecord {
+    pub(crate) fn decode(stored: &KeyValue) -> Option<NodeRecord> {
+        let record: NodeRecord = serde_json::from_slice(&stored.value).ok()?;
+        (stored.key == record_key(&record.name)).then_some(record)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all keys are texts")
+    }
+}
+
 /// As in Consul, the case of a node's name does not matter.
 pub(crate) fn key(name: &str) -> String {
     format!("{NODES}{}", name.to_lowercase())
+}
+
+#[cfg(feature = "serve")]
+pub(crate) fn record_key(name: &str) -> String {
+    format!("{RECORDS}{}", name.to_lowercase())
 }

@@ -216,7 +216,7 @@ impl Registrar {
     }
 
     async fn resume(&mut self, id: LeaseId, key: &KeyValue) -> Result<Option<End>, ClientError> {
-        let resumed = match Lease::resume(&self.client, &self.group, id).await? {
+        let resumed = match Lease::resume(&self.client, &self.group, id, self.ttl, self.grace).await? {
             // Only the key proves that the ID still belongs to the same lease.
             Ok(lease) if key.lease != id.0 => lease.end(&self.client).await?.map_or(Ok(lease), Err),
             resumed => resumed,
@@ -251,6 +251,7 @@ impl Registrar {
         }
         let is_healthy = outcome.level != Level::Critical;
         let value = self.encode(outcome, is_stand_in);
+        let replaces = replaces.or(self.update_terms().await?);
         let lease = self.lease().await?;
         if is_healthy {
             // A write can succeed without an answer.
@@ -325,6 +326,22 @@ impl Registrar {
         if let Some(lease) = &self.lease {
             return Ok(lease.id());
         }
+        self.grant().await
+    }
+
+    /// A grace period cannot change, so new terms need a new lease. Returns the lease that it replaces.
+    async fn update_terms(&mut self) -> Result<Option<LeaseId>, ClientError> {
+        let Some(old) = self.lease.as_ref().filter(|lease| lease.has_other_terms()).map(Lease::id) else {
+            return Ok(None);
+        };
+        match self.grant().await {
+            // A full store must not take the instance off the list.
+            Err(error) if !error.is_transient() => Ok(None),
+            granted => granted.map(|_| Some(old)),
+        }
+    }
+
+    async fn grant(&mut self) -> Result<LeaseId, ClientError> {
         let lease =
             Lease::grant(&self.client, &self.group, &self.name, self.ttl, self.grace, self.protection)
                 .await?;

@@ -1,20 +1,27 @@
 //! The agent. crates/tenure/tests/program/agent has the tests that need processes, probes or DNS.
 
+mod catalog_reads;
+mod alone;
 mod checks;
 mod config;
 mod definitions;
 mod events;
+mod external;
 mod failures;
 mod faults;
+mod indexes;
 mod kv;
 mod kv_locks;
 mod kv_sets;
+mod membership;
 mod nodes;
 mod operators;
+mod registrations;
 mod separate_checks;
 mod services;
 mod session_namespaces;
 mod sessions;
+mod tokens;
 
 use std::time::Duration;
 

@@ -64,6 +64,22 @@ pub struct Agent {
     /// that knows the name. It still refuses queries for names outside its domains.
     #[arg(long, env = "TENURE_AGENT_DNS_RESOLVER", value_name = "ADDRESS", value_parser = resolver, value_delimiter = ',')]
     pub dns_resolver: Vec<SocketAddr>,
+    /// Behave as Consul does in checks, nodes, DNS answers and Consul's API
+    ///
+    /// For example, a dead agent's node stays listed as failed for 72 hours, and its instances as critical. The agent refuses to run if
+    /// another running agent has its --node.
+    #[arg(long)]
+    pub like_consul: bool,
+    /// Remove the node and its instances from the cluster when a signal stops the agent
+    ///
+    /// Use it for agents that never return with the same --node, such as those in pods without a volume.
+    #[arg(long)]
+    pub leave_on_terminate: bool,
+    /// Fail DNS and Consul's queries for services if the agent's copy is older than this [default: no limit]
+    ///
+    /// Queries with `stale` or `cached`, configuration sets, and the routes below /api/ are still answered.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
+    pub max_stale: Option<Duration>,
     /// How much to log, on standard error
     #[arg(long, env = "TENURE_AGENT_LOG_LEVEL", value_name = "LEVEL", default_value = "info")]
     pub log_level: tracing::Level,
@@ -125,6 +141,9 @@ pub struct Services {
     /// Node name, appended to instance IDs to make them unique in the cluster [default: the host name at the first start]
     #[arg(long, env = "TENURE_AGENT_NODE", value_name = "NAME")]
     pub node: Option<String>,
+    /// Metadata of the node, as KEY:VALUE or KEY=VALUE. Can be repeated
+    #[arg(long, value_name = "KEY:VALUE", value_parser = node_meta)]
+    pub node_meta: Vec<(String, String)>,
     /// Address for instances that register without one [default: the address from which this machine connects to the cluster]
     #[arg(long, env = "TENURE_AGENT_ADDRESS", value_name = "HOST", value_parser = host)]
     pub address: Option<String>,
@@ -134,9 +153,15 @@ pub struct Services {
     /// How long instances stay healthy after the agent stops
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "10s")]
     pub ttl: Duration,
-    /// How long instances are listed as late after --ttl has elapsed
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "30s")]
-    pub grace: Duration,
+    /// How long instances are listed as late after --ttl has elapsed [default: 30s, or 72h with --like-consul]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true)]
+    pub grace: Option<Duration>,
+    /// Make instances critical this long after the agent stops, if that is earlier than --ttl
+    ///
+    /// They are still removed after --ttl and --grace, and Consul's sessions still end after --ttl. With etcd as the cluster,
+    /// they are removed after this time.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
+    pub critical_after: Option<Duration>,
     /// Also allow checks that are registered over HTTP to connect to this network, such as 10.0.0.0/8. Can be repeated
     #[arg(long, value_name = "CIDR", value_parser = network, value_delimiter = ',')]
     pub allow_check_network: Vec<IpNet>,
@@ -185,6 +210,11 @@ fn dns(text: &str) -> Result<Dns, String> {
         return Ok(Dns(None));
     }
     Listen::address(text).map(|address| Dns(Some(address)))
+}
+
+fn node_meta(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once([':', '=']).ok_or("use KEY:VALUE, such as rack:r1")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 fn resolver(text: &str) -> Result<SocketAddr, String> {

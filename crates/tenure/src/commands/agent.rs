@@ -1,8 +1,8 @@
-//! `agent`: runs the server of [`tenure_agent::serve`] until it gets a signal.
+//! `agent`: runs the server of [`tenure_agent::serve`] until it gets a signal, leaves, or is refused.
 
 use anyhow::Result;
 use rustix::process::Signal;
-use tenure_agent::serve::{Role, Settings};
+use tenure_agent::serve::{Agent, Ending, Role, Settings};
 use tenure_client::Client;
 use tenure_server::{
     config::{LogConfig, LogFormat, LogOutput},
@@ -11,7 +11,7 @@ use tenure_server::{
 
 use crate::{agent::start, child::Signals, cli, exit::Failure, memory, notify};
 
-pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
+pub async fn agent(client: &Client, user: Option<String>, args: cli::Agent) -> Result<()> {
     crate::os::disable_huge_pages();
     let mut signals = Signals::catch()?;
     let format = match args.log_format {
@@ -24,7 +24,9 @@ pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
         outputs: vec![LogOutput::Stderr],
         has_etcd_lines: false,
     })?;
+    let leaves_on_terminate = args.leave_on_terminate;
     let mut settings = settings(args)?;
+    settings.user = user;
     settings.requires_tokens |= client.has_credentials();
     let tokens = settings.state_dir.join("tokens");
     let agent = start(client.clone(), settings).await?;
@@ -40,25 +42,43 @@ pub async fn agent(client: &Client, args: cli::Agent) -> Result<()> {
     }
     notify::ready();
     tokio::spawn(memory::keep_returning());
+    let ending = tokio::select! {
+        () = reload_until_stopped(&agent, &mut signals) => None,
+        ending = agent.ended() => Some(ending),
+    };
+    notify::stopping();
+    match &ending {
+        None if leaves_on_terminate => match agent.leave().await {
+            Ok(()) => tracing::info!("stopping; the node has left"),
+            Err(error) => tracing::warn!(%error, "stopping; the node will count as failed"),
+        },
+        None => tracing::info!("stopping; the instances stay in the list until their leases expire"),
+        Some(_) => tracing::info!("stopping"),
+    }
+    agent.stop().await;
+    match ending {
+        None | Some(Ending::Left) => Ok(()),
+        Some(refusal) => Err(Failure::Usage(refusal.to_string()).into()),
+    }
+}
+
+async fn reload_until_stopped(agent: &Agent, signals: &mut Signals) {
     while signals.next_or_hangup().await == Signal::HUP {
         match agent.reload().await {
             Ok(()) => tracing::info!("reloaded the files"),
             Err(error) => tracing::error!(%error, "cannot reload the files"),
         }
     }
-    notify::stopping();
-    tracing::info!("stopping; the instances stay in the list until their leases expire");
-    agent.stop().await;
-    Ok(())
 }
 
-fn settings(
-    cli::Agent { state_dir, listen, dns, dns_resolver, access, services, limits, .. }: cli::Agent,
-) -> Result<Settings> {
+fn settings(args: cli::Agent) -> Result<Settings> {
+    let cli::Agent { state_dir, listen, dns, dns_resolver, access, services, limits, .. } = args;
     let mut settings = Settings::new(state_dir);
     settings.listen = listen;
     settings.dns = dns.0;
     settings.dns_resolvers = dns_resolver;
+    settings.like_consul = args.like_consul;
+    settings.max_stale = args.max_stale;
 
     settings.tls = access.tls_cert.zip(access.tls_key);
     settings.allows_plain_http = access.allow_plain_http;
@@ -76,10 +96,15 @@ fn settings(
 
     settings.service_files = services.files;
     settings.node = services.node;
+    settings.node_meta = services.node_meta.into_iter().collect();
     settings.address = services.address;
     settings.datacenter = services.datacenter;
     settings.ttl = services.ttl;
-    settings.grace = services.grace;
+    if let Some(grace) = services.grace {
+        settings.grace = grace;
+        settings.grace_like_consul = grace;
+    }
+    settings.critical_after = services.critical_after;
     settings.requires_node_names = services.require_node_names;
     settings.check_networks = services.allow_check_network;
     settings.check_tls = services.check_tls.settings().map_err(|error| Failure::Usage(error.to_string()))?;

@@ -49,6 +49,7 @@ The agent (see tenure agent --help) uses a free port if its own is taken. It doe
   --agent-port 8500                            for HTTP
   --dns-port 8600                              for DNS
   --services PATH                              declares services in a file or a directory
+  --like-consul                                behaves as Consul does
   --no-agent                                   starts only the server
 
 To see Tenure at work:
@@ -83,11 +84,12 @@ that you restarted keep running, and temporary data remains.
 ";
 
 /// The flags that only `dev` has, each with its help and whether it takes a value.
-pub const FLAGS: [(&str, &str, bool); 7] = [
+pub const FLAGS: [(&str, &str, bool); 8] = [
     ("port", "Listen on this port of 127.0.0.1", true),
     ("agent-port", "Port of the agent for HTTP", true),
     ("dns-port", "Port of the agent for DNS", true),
     ("services", "Declare services in this file or directory", true),
+    ("like-consul", "Make the agent behave as Consul does", false),
     ("no-agent", "Start only the server", false),
     ("demo", "Run the clients of a small shop", false),
     ("members", "Start a cluster with this number of members", true),
@@ -104,6 +106,7 @@ pub struct Dev {
     agent_port: Option<u16>,
     dns_port: Option<u16>,
     service_files: Vec<PathBuf>,
+    like_consul: bool,
     has_no_agent: bool,
     has_demo: bool,
 }
@@ -208,6 +211,7 @@ impl Dev {
                 "agent-port" => self.agent_port = Some(port(text())?),
                 "dns-port" => self.dns_port = Some(port(text())?),
                 "services" => self.service_files.push(text().into()),
+                "like-consul" => self.like_consul = switch()?,
                 "no-agent" => self.has_no_agent = switch()?,
                 "demo" => self.has_demo = switch()?,
                 _ => rest.push(arg),
@@ -248,6 +252,7 @@ impl Dev {
         }
         settings.dns = self.dns_port.map(loopback).or(settings.dns);
         settings.service_files.clone_from(&self.service_files);
+        settings.like_consul = self.like_consul;
         settings.moves_ports = true;
         Ok((agent::start(client, settings).await?, dir))
     }

@@ -45,7 +45,7 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     .await
 }
 
-fn row(Node { name, address, version, checks, lease }: Node) -> Row {
+fn row(Node { name, address, version, checks, lease, .. }: Node) -> Row {
     let status = checks.iter().map(|check| check.status).max().unwrap_or_default();
     Row {
         status,

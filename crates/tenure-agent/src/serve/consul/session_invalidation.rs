@@ -61,6 +61,10 @@ async fn watch_checks(agent: &Context) -> Result<Infallible> {
                 failed.entry(reason).or_default().push(LeaseId(session.lease));
             }
         }
+        // These sessions would depend on the other agent's checks.
+        if !failed.is_empty() && agent.nodes.is_displaced().await? {
+            failed.clear();
+        }
         for (reason, leases) in failed {
             end(agent, &leases, &reason).await?;
         }
@@ -75,14 +79,15 @@ async fn watch_checks(agent: &Context) -> Result<Infallible> {
 /// Ends the sessions of nodes that have left, and cleans up lock delays. Only the first node in the list does this, so that the work
 /// does not grow with the number of agents.
 async fn sweep(agent: &Context) -> Result<Infallible> {
-    let mut list = agent.nodes.list.subscribe();
+    let mut list = agent.nodes.subscribe();
     let mut timer = interval(SWEEP_EVERY);
     timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut own = agent.nodes.subscribe_to_own();
     // The leases of the nodes at the last sweep, if this node has done it.
     let mut swept: Option<HashSet<i64>> = None;
     loop {
-        let live: HashSet<_> = list.borrow_and_update().iter().map(|node| node.lease).collect();
+        let live: HashSet<_> =
+            list.borrow_and_update().iter().map(|node| node.lease).filter(|lease| *lease != 0).collect();
         let is_first = agent.nodes.is_first();
         if is_first && swept.is_none_or(|before| !before.is_subset(&live)) {
             let left = agent.consul_store.sessions_without_node().await?;

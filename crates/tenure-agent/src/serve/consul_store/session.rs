@@ -14,7 +14,7 @@ use super::{
     batches::revision,
     keys::{self, NODES, SESSIONS},
 };
-use crate::serve::problem::Result;
+use crate::serve::{problem::Result, uuid};
 
 /// The TTL of a session that nothing ends: 100 years.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -205,8 +205,7 @@ impl SessionId {
 
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let hex = format!("{:032x}", self.0);
-        write!(f, "{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+        f.write_str(&uuid::format(self.0))
     }
 }
 

@@ -1,26 +1,34 @@
 //! The agent's *node*: the name and the defaults that all its instances share. Consul's IDs are unique only on one agent, so an
 //! instance has the ID `ID@NODE` in the cluster.
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
 use sha2::{Digest, Sha256};
 use tenure_client::{Client, Tls};
 
+use super::{
+    identity::{Identity, NAME_FILE},
+    rules::Rules,
+};
 use crate::{
     serve::{
         settings::{Settings, StartError},
         state_dir::StateDir,
     },
-    services::{NAME_BYTES_MAX, Reach, check_name, local_address},
+    services::{NAME_BYTES_MAX, Reach, check_name, node::NodeRecord},
 };
 
 pub(in crate::serve) struct Node {
     pub(in crate::serve) name: String,
     pub(in crate::serve) address: String,
+    pub(in crate::serve) identity: Identity,
+    pub(in crate::serve) meta: BTreeMap<String, String>,
+    /// The terms of the instances' leases.
     pub(super) ttl: Duration,
     pub(super) grace: Duration,
     pub(super) reach: Arc<Reach>,
     pub(super) check_tls: Tls,
+    pub(super) rules: Rules,
 }
 
 impl Node {
@@ -31,34 +39,59 @@ impl Node {
     ) -> Result<Node, StartError> {
         let address = match &settings.address {
             Some(address) => address.clone(),
-            None => local_address(client).await,
+            None => super::address::find(client, dir).await,
         };
+        let identity = Identity::load(dir).map_err(StartError::System)?;
+        let ttl = settings.critical_after.map_or(settings.ttl, |time| time.min(settings.ttl));
+        let grace = if settings.like_consul { settings.grace_like_consul } else { settings.grace };
         Ok(Node {
             name: name(settings, dir)?,
             address,
-            ttl: settings.ttl,
-            grace: settings.grace,
+            identity,
+            meta: settings.node_meta.clone(),
+            ttl,
+            grace: grace.saturating_add(settings.ttl - ttl),
             reach: Arc::new(Reach(settings.check_networks.clone())),
             check_tls: settings.check_tls.clone(),
+            rules: Rules::new(settings.like_consul),
         })
     }
 
-    pub(super) fn stored_id(&self, key: &str) -> String {
-        format!("{key}@{}", self.name)
+    pub(in crate::serve) fn record(&self) -> NodeRecord {
+        NodeRecord {
+            id: self.identity.id.clone(),
+            name: self.name.clone(),
+            address: self.address.clone(),
+            meta: self.meta.clone(),
+            ..NodeRecord::default()
+        }
     }
 
-    /// Converts an ID to the form that the cluster stores. It stays the same unless libraries and older agents would not list it:
-    /// `pg/1` becomes `pg-1~HASH`. Converting the result again does not change it.
-    pub(super) fn key(&self, id: &str) -> String {
-        if check_name(id).and(check_name(&self.stored_id(id))).is_ok() {
-            return id.to_owned();
-        }
-        let hash = format!("~{:.16x}", Sha256::digest(id));
-        let room = NAME_BYTES_MAX.saturating_sub(self.stored_id(&hash).len());
-        let mut readable = id.replace(|one: char| one == '/' || one.is_whitespace() || one.is_control(), "-");
-        readable.truncate((0..=room).rfind(|end| readable.is_char_boundary(*end)).unwrap_or(0));
-        readable + &hash
+    pub(super) fn stored_id(&self, key: &str) -> String {
+        stored_id(key, &self.name)
     }
+
+    /// See [`instance_key`].
+    pub(super) fn key(&self, id: &str) -> String {
+        instance_key(id, &self.name)
+    }
+}
+
+pub(in crate::serve) fn stored_id(key: &str, node: &str) -> String {
+    format!("{key}@{node}")
+}
+
+/// Converts an ID to the form that the cluster stores. It stays the same unless libraries and older agents would not list it:
+/// `pg/1` becomes `pg-1~HASH`. Converting the result again does not change it.
+pub(in crate::serve) fn instance_key(id: &str, node: &str) -> String {
+    if check_name(id).and(check_name(&stored_id(id, node))).is_ok() {
+        return id.to_owned();
+    }
+    let hash = format!("~{:.16x}", Sha256::digest(id));
+    let room = NAME_BYTES_MAX.saturating_sub(stored_id(&hash, node).len());
+    let mut readable = id.replace(|one: char| one == '/' || one.is_whitespace() || one.is_control(), "-");
+    readable.truncate((0..=room).rfind(|end| readable.is_char_boundary(*end)).unwrap_or(0));
+    readable + &hash
 }
 
 /// The ID and the node of an instance. Instances that no agent has registered have no node.
@@ -73,7 +106,7 @@ fn name(settings: &Settings, dir: &StateDir) -> Result<String, StartError> {
     if let Some(why) = why.or(wanted.contains('@').then_some("must not contain @")) {
         return Err(StartError::Invalid(format!("--node {wanted:?} {why}")));
     }
-    let path = dir.create_once("node", &wanted).map_err(StartError::System)?;
+    let path = dir.create_once(NAME_FILE, &wanted).map_err(StartError::System)?;
     let name = fs::read_to_string(&path)
         .map_err(|error| StartError::system(format!("read {}", path.display()), error))?;
     let name = name.trim();

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_client::LeaseId;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{
-    Local,
+    CLUSTER_WAIT_MAX, Local,
     definition::{Definition, NODE, Progress, intended_id},
     saved::{self, NODE_FILE, Saved},
     source::Origin,
@@ -26,6 +26,7 @@ impl Local {
     /// Resumes the saved instances, and adds those of the files.
     pub(in crate::serve) async fn start(self: &Arc<Self>) -> Result<(), StartError> {
         let declared = self.read_files()?;
+        self.resume_removals().map_err(StartError::System)?;
         let mut leases = Vec::new();
         let mut has_node_expired = false;
         let mut has_any_expired = false;
@@ -50,7 +51,13 @@ impl Local {
         }
         // One message gives all leases a full TTL, in which the instances resume them one by one.
         let client = self.client.clone();
-        tokio::spawn(async move { client.renew_any(&leases).await.map(drop) });
+        let is_admitted = self.admission.until_granted();
+        tokio::spawn(async move {
+            // Later, the checks may have failed.
+            if timeout(CLUSTER_WAIT_MAX, is_admitted).await == Ok(true) {
+                let _ = client.renew_any(&leases).await;
+            }
+        });
         if !has_any_expired {
             self.note_last_run().await;
         }

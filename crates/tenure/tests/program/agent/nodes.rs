@@ -39,3 +39,30 @@ fn a_user_who_may_list_services_may_list_nodes_and_checks() {
     agent.get("/v1/catalog/nodes").ok();
     agent.get("/v1/health/state/critical").ok();
 }
+
+#[test]
+fn an_agent_exits_if_it_is_refused_or_leaves() {
+    let server = Server::start();
+    let flags = ["--like-consul", "--ttl=1h", "--node-meta=rack:r=1", "--node-meta=url=http://a"];
+    let mut one = Agent::start(&server.admin(), &flags);
+    assert_eq!(one.get("/v1/agent/self").json()["Meta"], json!({"rack": "r=1", "url": "http://a"}));
+    one.put("/v1/session/create", json!({})).ok();
+    let mut twin = Agent::launch(&server.admin(), &flags);
+    assert_eq!(twin.process.wait().code(), Some(2));
+    twin.process.stderr.wait_for("give each agent its own --node");
+    one.put("/v1/agent/leave", json!({})).ok();
+    assert!(one.process.wait().success());
+}
+
+#[test]
+fn an_agent_can_leave_when_it_is_terminated() {
+    let server = Server::start();
+    let other = Agent::start(&server.admin(), &["--like-consul", "--node=other"]);
+    let mut spare = Agent::start(&server.admin(), &["--like-consul", "--node=spare", "--leave-on-terminate"]);
+    let is_listed = || !other.get("/v1/catalog/node/spare").json().is_null();
+    spare.put("/v1/agent/service/register", json!({"Name": "web"})).ok();
+    wait_for("the node is listed", is_listed);
+    spare.process.signal(rustix::process::Signal::TERM);
+    assert!(spare.process.wait().success());
+    wait_for("the node has left", || !is_listed());
+}

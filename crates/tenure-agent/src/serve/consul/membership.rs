@@ -1,0 +1,122 @@
+//! Consul's routes about the agent as a member of the cluster: `self`, `reload`, `leave` and `force-leave`.
+
+use hyper::StatusCode;
+use serde_json::{Value, json};
+
+use super::query::check_parameters;
+use crate::serve::{
+    context::Context,
+    http::{
+        access::Need,
+        call::{Call, Response, empty, json},
+    },
+    nodes::{Member, MemberStatus},
+    problem::{Problem, Result},
+    settings::Settings,
+};
+
+/// The version of Consul whose API the agent serves. Programs such as Nomad require a minimum.
+const CONSUL_VERSION: &str = "1.22.0";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Some clients require fields that mean nothing here.
+pub(in crate::serve) async fn itself(call: Call) -> Result<Response> {
+    let settings = &call.agent.settings;
+    let node = &call.agent.local.node;
+    let (id, version) =
+        if settings.like_consul { (&*node.identity.id, CONSUL_VERSION) } else { ("", VERSION) };
+    // `consul lock` reads this route with the token for keys, so that must not get 403.
+    let shows_meta = call.caller.may(Need::Find) || call.caller.may(Need::Kv);
+    let has_meta = node.meta.is_empty() || shows_meta || call.caller.sees(Need::Find)?;
+    let mut body = json!({
+        "Config": {
+            "Datacenter": settings.datacenter, "NodeName": node.name, "NodeID": id, "Revision": "", "Server": false, "Version": version,
+        },
+        "DebugConfig": {},
+        "Member": gossip(&node.name, &node.address, MemberStatus::Alive, tags(settings, id, VERSION)),
+        "Meta": if has_meta { json!(node.meta) } else { json!({}) },
+        "Stats": {"build": {"version": version}},
+    });
+    if settings.like_consul {
+        body["Config"]["PrimaryDatacenter"] = json!(settings.datacenter);
+        body["DebugConfig"] = debug_config(&call.agent);
+        body["Stats"]["consul"] = json!({"acl": "disabled", "server": "false"});
+        body["Stats"]["tenure"] = json!({"version": VERSION});
+    }
+    Ok(json(&body))
+}
+
+/// The part of Consul's configuration that Nomad and other clients read. The port -1 means disabled.
+fn debug_config(agent: &Context) -> Value {
+    let node = &agent.local.node;
+    let dns = agent.settings.dns;
+    let dns_urls =
+        dns.iter().flat_map(|address| ["tcp", "udp"].map(|scheme| format!("{scheme}://{address}")));
+    json!({
+        "Datacenter": agent.settings.datacenter, "NodeName": node.name, "NodeID": node.identity.id, "Version": CONSUL_VERSION,
+        "AdvertiseAddrLAN": node.address, "AdvertiseAddrWAN": node.address, "BindAddr": node.address,
+        "DNSAddrs": Vec::from_iter(dns_urls), "DNSDomain": "consul.", "DNSPort": dns.map_or(-1, |address| i32::from(address.port())),
+        "ACLsEnabled": false, "ConnectEnabled": false, "EnableDebug": false, "ServerMode": false, "GRPCPort": -1, "GRPCTLSPort": -1,
+    })
+}
+
+/// A row of `/v1/agent/members`. An agent that is known only through its instances has no `member`.
+pub(super) fn describe(
+    settings: &Settings,
+    name: &str,
+    address: &str,
+    status: MemberStatus,
+    member: Option<&Member>,
+) -> Value {
+    let (id, version) = member.map_or(("", ""), |member| (&member.record.id, &member.version));
+    gossip(name, address, status, tags(settings, id, version))
+}
+
+fn tags(settings: &Settings, id: &str, version: &str) -> Value {
+    let mut tags =
+        json!({"role": "node", "dc": settings.datacenter, "build": version, "segment": "", "vsn": "2"});
+    if settings.like_consul {
+        tags["id"] = json!(id);
+        tags["build"] = json!(format!("{CONSUL_VERSION}:"));
+        tags["tenure"] = json!(version);
+    }
+    tags
+}
+
+/// There is no gossip, but some clients require its fields.
+fn gossip(name: &str, address: &str, status: MemberStatus, tags: Value) -> Value {
+    let status = match status {
+        MemberStatus::External => 0,
+        MemberStatus::Alive => 1,
+        MemberStatus::Left => 3,
+        MemberStatus::Failed => 4,
+    };
+    json!({
+        "Name": name, "Addr": address, "Port": 0, "Status": status, "Tags": tags,
+        "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
+    })
+}
+
+pub(in crate::serve) async fn reload(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    call.agent.reload().await.map_err(Problem::refused)?;
+    tracing::info!("reloaded the files");
+    Ok(empty())
+}
+
+pub(in crate::serve) async fn leave(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    call.agent.nodes.leave().await?;
+    Ok(empty())
+}
+
+pub(in crate::serve) async fn force_leave(call: Call) -> Result<Response> {
+    check_parameters(&call)?;
+    if call.query.switch("wan")? {
+        return Err(Problem::invalid("parameter wan: is not supported; there is only one datacenter"));
+    }
+    match call.agent.nodes.remove(&call.path[0], call.query.switch("prune")?).await {
+        Err(problem) if problem.status == StatusCode::NOT_FOUND => Err(Problem::refused(problem)),
+        removed => removed.map(|()| empty()),
+    }
+}

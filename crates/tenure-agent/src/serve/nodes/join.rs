@@ -1,0 +1,196 @@
+//! Adds this agent to the list of nodes, and keeps its key and its record up to date.
+
+use std::time::Duration;
+
+use tenure_client::{AnyGrant, Compare, Get, LeaseId, Put, Txn, leases::NewLease};
+use tokio::time::{sleep, timeout};
+
+use super::{Node, Nodes, RETRY_PAUSE, name::Verdict};
+use crate::{
+    serve::{
+        consul_store::keys::SESSIONS,
+        problem::{Problem, Result},
+    },
+    services::node::{key, record_key},
+};
+
+/// The first agent gives the others this much time to follow, before it shows the list.
+const OTHERS_WAIT: Duration = Duration::from_millis(300);
+
+impl Nodes {
+    /// Fails when the agent has lost its place in the list. Returns the other agent if that keeps the name.
+    pub(super) async fn join_and_stay(&self, mut has_record: bool) -> Result<Node> {
+        let is_alone = self.is_empty();
+        if is_alone && !self.has_sessions().await? {
+            self.until_needed().await;
+        }
+        let (grant, alive) = loop {
+            let stored =
+                self.client.get(Get::key(key(&self.local.node.name))).await?.kvs.pop().unwrap_or_default();
+            let verdict = match Node::decode(&stored).filter(|holder| holder.lease != 0) {
+                Some(holder) => match self.judge(&holder).await? {
+                    Verdict::Refuse => return Ok(holder),
+                    verdict => Some(verdict),
+                },
+                None => None,
+            };
+            let earlier = LeaseId(stored.lease);
+            let grant = self.lease((verdict == Some(Verdict::Resume)).then_some(earlier)).await?;
+            let alive = self.client.hold_any(&grant);
+            if self.write(grant.id(), stored.mod_revision, &mut has_record).await? {
+                if verdict == Some(Verdict::Replace) {
+                    self.discard(earlier, "another agent has taken over its node").await;
+                }
+                break (grant, alive);
+            }
+            if grant.id() != earlier {
+                self.discard(grant.id(), "the key of its node has changed").await;
+            }
+        };
+        self.local.admission.grant();
+        if is_alone {
+            sleep(OTHERS_WAIT).await;
+        }
+        self.own.send_replace(Some(Ok(grant.id())));
+        Err(tokio::select! {
+            problem = self.stay(grant.id(), has_record) => problem,
+            loss = alive.lost() => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
+            never = self.guard_name(&grant) => match never {},
+            never = self.keep_reaping(grant.id()) => match never {},
+        })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.roster().agents().next().is_none()
+    }
+
+    async fn until_needed(&self) {
+        let mut members = self.subscribe();
+        let mut is_needed = self.is_needed.subscribe();
+        let mut checks = self.local.node_checks();
+        tokio::select! {
+            _ = members.wait_for(|_| !self.is_empty()) => {}
+            _ = is_needed.wait_for(|is_needed| *is_needed) => {}
+            _ = checks.wait_for(|checks| !checks.is_empty()) => {}
+        }
+    }
+
+    /// Only agents in the list end sessions. Otherwise, those of a node that has left would live on, and end whenever an agent joins.
+    async fn has_sessions(&self) -> Result<bool> {
+        match self.client.get(Get::prefix(SESSIONS).count_only()).await.map_err(Problem::from) {
+            // This agent could not end them.
+            Err(problem) if problem.is_forbidden() => Ok(false),
+            response => Ok(response?.count > 0),
+        }
+    }
+
+    /// After a restart or an outage, the node keeps its lease, and so its sessions.
+    async fn lease(&self, earlier: Option<LeaseId>) -> Result<AnyGrant> {
+        if let Some(grant) = self.client.renew_any(earlier.as_slice()).await?.pop() {
+            return Ok(grant);
+        }
+        let holder = self.local.node.name.clone();
+        let lease = NewLease { ttl_ms: self.ttl.as_millis() as u64, holder, ..NewLease::default() };
+        Ok(self.client.grant_any(lease).await?)
+    }
+
+    /// Writes new results of checks, and repairs what others have changed.
+    async fn stay(&self, lease: LeaseId, mut has_record: bool) -> Problem {
+        let mut checks = self.local.node_checks();
+        let mut revision = self.revision.subscribe();
+        let mut has_new_checks = false;
+        loop {
+            let listed = self.roster().entry(&self.local.node.name).agent;
+            let Some(listed) = listed.filter(|listed| listed.lease == lease.0) else {
+                return Problem::unavailable("the agent is no longer in the list of nodes");
+            };
+            let is_own = self.is_own(&listed.value);
+            if !is_own && self.like_consul && listed.value.guards_name {
+                return Problem::unavailable("another agent has taken over this node");
+            }
+            // Agents without `--like-consul` can share a name. They must not overwrite each other forever.
+            if (is_own || self.like_consul || has_new_checks) && !self.is_listed(lease, has_record) {
+                match self.write(lease, listed.mod_revision, &mut has_record).await {
+                    Ok(true) if has_new_checks => {}
+                    Err(problem) if problem.is_forbidden() => return problem,
+                    // The node keeps its lease, and so its sessions, while it cannot write. The pause also limits the rate of repairs.
+                    _ => {
+                        sleep(RETRY_PAUSE).await;
+                        continue;
+                    }
+                }
+            }
+            has_new_checks = tokio::select! {
+                biased;
+                _ = checks.changed() => true,
+                _ = revision.changed() => false,
+            };
+        }
+    }
+
+    /// Whether this agent has written the key.
+    pub(super) fn is_own(&self, listed: &Node) -> bool {
+        let own = &self.local.node;
+        (&listed.id, &listed.directory, &listed.address)
+            == (&own.identity.id, &own.identity.directory, &own.address)
+    }
+
+    fn describe(&self, lease: LeaseId) -> Node {
+        let node = &self.local.node;
+        Node {
+            name: node.name.clone(),
+            address: node.address.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            checks: self.local.node_checks().borrow().clone(),
+            id: node.identity.id.clone(),
+            directory: node.identity.directory.clone(),
+            guards_name: self.like_consul,
+            lease: lease.0,
+        }
+    }
+
+    /// Whether the copy shows the node as it is now.
+    fn is_listed(&self, lease: LeaseId, has_record: bool) -> bool {
+        let node = &self.local.node;
+        let entry = self.roster().entry(&node.name);
+        entry.agent.is_some_and(|listed| listed.value == self.describe(lease))
+            && (!has_record || entry.record.is_some_and(|one| one.lease == 0 && one.value == node.record()))
+    }
+
+    /// Returns true once the copy has the node, and false if its key no longer has this revision. Clears `has_record` if the agent's user
+    /// may not write the record.
+    async fn write(&self, lease: LeaseId, revision: i64, has_record: &mut bool) -> Result<bool> {
+        if self.is_listed(lease, *has_record) {
+            return Ok(true);
+        }
+        let node = &self.local.node;
+        let reaping = self.roster().entry(&node.name).record.map_or(0, |record| record.lease);
+        let value = serde_json::to_vec(&self.describe(lease)).expect("all keys are texts");
+        let written = loop {
+            let mut txn = Txn::new()
+                .when(Compare::mod_revision(key(&node.name)).equal(revision))
+                .then(Put::new(key(&node.name), value.clone()).lease(lease));
+            if *has_record {
+                txn = txn.then(Put::new(record_key(&node.name), node.record().encode()));
+            }
+            match self.client.txn(txn).await {
+                Err(error) if error.is_permission_denied() && *has_record => *has_record = false,
+                written => break written?,
+            }
+        };
+        if !written.succeeded {
+            return Ok(false);
+        }
+        if *has_record {
+            self.discard(LeaseId(reaping), "its node has returned").await;
+        } else if !node.meta.is_empty() {
+            tracing::warn!(
+                "--node-meta is not stored; grant the permission with `tenure role allow --consul`"
+            );
+        }
+        timeout(self.ttl, self.until_revision(written.header.unwrap_or_default().revision))
+            .await
+            .map_err(|_| Problem::unavailable("the list of nodes is out of date"))?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,116 @@
+//! Decides whether an agent may use its node's name while another process, the *holder*, has the node's key. The key outlives a crash, so
+//! only the renewals of its lease show that the holder runs.
+
+use std::{convert::Infallible, future::pending, time::Duration};
+
+use tenure_client::{AnyGrant, Get, LeaseId};
+use tokio::time::sleep;
+
+use super::{Node, Nodes};
+use crate::{
+    serve::problem::{Problem, Result},
+    services::node::key,
+};
+
+/// An agent that guards its name renews its lease at least this often, whatever its TTL is.
+const RENEW_EVERY: Duration = Duration::from_millis(3400);
+
+/// After this time without a renewal, such a holder counts as stopped.
+const SILENCE_SECONDS_MAX: i64 = 10;
+
+/// The same for a holder with this agent's ID. It is below the default TTL, so an agent that returns at a new address keeps its sessions.
+const SILENCE_SECONDS_MAX_SAME_ID: i64 = 5;
+
+/// Rounding and a change of the leader can add a second to the remaining TTL. More than that takes a renewal.
+const TOLERANCE_SECONDS: i64 = 1;
+
+const POLLS_PER_SECOND: u32 = 4;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Continue with the holder's lease, and so with its sessions.
+    Resume,
+    /// End the holder's lease.
+    Replace,
+    Refuse,
+}
+
+impl Nodes {
+    pub(super) async fn judge(&self, holder: &Node) -> Result<Verdict> {
+        let own = &self.local.node;
+        let is_same_node = own.identity.is_that_of(holder);
+        let is_earlier_process = is_same_node
+            && holder.address == own.address
+            && (holder.id.is_empty() || holder.directory == own.identity.directory);
+        if is_earlier_process {
+            return Ok(Verdict::Resume);
+        }
+        if !self.like_consul {
+            let what = if holder.address == own.address {
+                "had another --state-dir"
+            } else {
+                "was at another address"
+            };
+            tracing::warn!(address = ?holder.address, "this node {what}; if that agent still runs, change --node");
+            return Ok(Verdict::Resume);
+        }
+        tracing::info!(address = ?holder.address, "another agent has this --node; checking whether it still runs");
+        let (silence_seconds_max, if_stopped) = match (is_same_node, holder.guards_name) {
+            (true, _) => (SILENCE_SECONDS_MAX_SAME_ID, Verdict::Resume),
+            (false, true) => (SILENCE_SECONDS_MAX, Verdict::Replace),
+            (false, false) => (i64::MAX, Verdict::Replace),
+        };
+        let runs = self.is_renewed(LeaseId(holder.lease), silence_seconds_max).await?;
+        Ok(if runs { Verdict::Refuse } else { if_stopped })
+    }
+
+    /// Waits until the lease is renewed, has ended, or has had no renewal for too long.
+    async fn is_renewed(&self, lease: LeaseId, silence_seconds_max: i64) -> Result<bool> {
+        let mut lowest = i64::MAX;
+        let mut poll_count = 0;
+        loop {
+            let found = match self.client.time_to_live(lease, false).await {
+                Err(error) if error.is_lease_not_found() => return Ok(false),
+                found => found?,
+            };
+            if found.granted_ttl - found.ttl > silence_seconds_max {
+                return Ok(false);
+            }
+            lowest = lowest.min(found.ttl);
+            // Whole seconds hide the renewals of a short lease.
+            let has_outlived_ttl =
+                i64::from(poll_count / POLLS_PER_SECOND) > found.granted_ttl + TOLERANCE_SECONDS;
+            if found.ttl > lowest + TOLERANCE_SECONDS || has_outlived_ttl {
+                return Ok(true);
+            }
+            let waiting = Problem::unavailable("another agent has this --node, and may still run");
+            self.own.send_replace(Some(Err(waiting)));
+            sleep(Duration::from_secs(1) / POLLS_PER_SECOND).await;
+            poll_count += 1;
+        }
+    }
+
+    /// Asks the cluster whether another agent guards this one's name. After a partition, the copy may not show that yet.
+    pub(in crate::serve) async fn is_displaced(&self) -> Result<bool> {
+        Ok(self.read_holder().await?.is_some_and(|holder| holder.guards_name && !self.is_own(&holder)))
+    }
+
+    /// `None` also if the agent's user may not read it.
+    pub(super) async fn read_holder(&self) -> Result<Option<Node>> {
+        match self.client.get(Get::key(key(&self.local.node.name))).await {
+            Err(error) if error.is_permission_denied() => Ok(None),
+            found => Ok(found?.kvs.first().and_then(Node::decode)),
+        }
+    }
+
+    /// Adds renewals if the usual three in each TTL are too rare.
+    pub(super) async fn guard_name(&self, grant: &AnyGrant) -> Infallible {
+        if !self.like_consul || grant.ttl() <= 3 * RENEW_EVERY {
+            return pending().await;
+        }
+        loop {
+            // The usual renewals notice if the lease is lost.
+            let _ = tokio::join!(sleep(RENEW_EVERY), self.client.keep_alive_once(grant.id()));
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Nodes keep their names and records: agents die, return, leave, and meet others with their name.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use tenure_agent::serve::Settings;
+use tenure_agent::services;
+use tenure_client::leases::{Lease, ListRequest};
+use tenure_client::{Client, KeyRange, LeaseId, Options};
+use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, eventually, eventually_within, simulate};
+use tokio::time::sleep;
+
+use super::{HOUR, SECOND, all_are, ids, keys, register, wait_for_ids, wait_for_log, with_ttl};
+
+const REFUSED: &str = "already runs as the node";
+
+fn like_consul(settings: &mut Settings) {
+    settings.like_consul = true;
+}
+
+/// The node `a`, whose lease outlasts each test.
+fn node_a(settings: &mut Settings) {
+    settings.like_consul = true;
+    settings.node = Some("a".to_owned());
+    settings.ttl = HOUR;
+    settings.critical_after = Some(20 * SECOND);
+}
+
+fn launch(cluster: &TestCluster, host: &str, configure: impl FnOnce(&mut Settings)) -> TestAgent {
+    let endpoints = cluster.endpoints(host, cluster.members());
+    cluster.launch_agent(host, move || Client::new(&endpoints, Options::default()).expect("valid"), configure)
+}
+
+async fn put(agent: &TestAgent, path: &str) {
+    agent.put(path, json!({})).await.ok();
+}
+
+async fn wait_for_members(agent: &TestAgent, expected: Value) {
+    eventually(&format!("the members are {expected}"), async || {
+        let list = agent.get("/v1/agent/members").await.json();
+        let agents = list.as_array().expect("a list").iter().filter(|one| one["Tags"]["role"] == "node");
+        let found: Value = agents.map(|one| json!([one["Name"], one["Status"]])).collect();
+        (found == expected).then_some(()).ok_or(found.to_string())
+    })
+    .await;
+}
+
+async fn leases(cluster: &TestCluster) -> Vec<Lease> {
+    cluster.admin().list_leases(ListRequest::default()).await.expect("an answer").leases
+}
+
+async fn session_count(cluster: &TestCluster) -> usize {
+    keys(cluster, "/consul/sessions/").await.len()
+}
+
+/// The node `a` with the instance `web-1`, and a session that depends on its check.
+async fn busy_agent(cluster: &TestCluster) -> TestAgent {
+    let agent = cluster.agent_with("a", node_a).await;
+    register(&agent, with_ttl("web-1")).await;
+    agent.put("/v1/session/create", json!({"TTL": "1h", "Checks": ["service:web-1"]})).await.ok();
+    agent
+}
+
+#[test]
+fn a_dead_node_stays_failed_until_it_returns_or_is_reaped() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let one = cluster.agent_with("a", like_consul).await;
+        let other = cluster.agent_with("b", like_consul).await;
+        let config = one.get("/v1/agent/self").await.json()["Config"].clone();
+        assert_eq!((&config["Version"], config["NodeID"].as_str().unwrap().len()), (&json!("1.22.0"), 36));
+        register(&one, with_ttl("web-1")).await;
+        cluster.kill("a");
+        sleep(120 * SECOND).await;
+        wait_for_members(&other, json!([["a", 4], ["b", 1]])).await;
+        assert!(all_are(&cluster, "late").await);
+
+        cluster.restart("a");
+        wait_for_ids(&other, "web?passing", &["web-1"]).await;
+        assert_eq!(one.get("/v1/agent/self").await.json()["Config"], config);
+        assert_eq!(leases(&cluster).await.len(), 3, "the record no longer expires");
+
+        cluster.kill("b");
+        sleep(15 * SECOND).await;
+        let reaping = LeaseId(keys(&cluster, "/consul/node-records/b").await[0].lease);
+        assert_eq!(cluster.admin().time_to_live(reaping, false).await.unwrap().granted_ttl, 72 * 3600);
+        cluster.admin().revoke(reaping).await.unwrap();
+        wait_for_members(&one, json!([["a", 1]])).await;
+    });
+}
+
+#[test]
+fn critical_after_applies_to_resumed_instances_and_changes_no_other_time() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let old = cluster.agent_with("a", |settings| settings.ttl = 100 * SECOND).await;
+        register(&old, with_ttl("web-1")).await;
+        register(&old, json!({"Name": "failing", "Check": {"TTL": "1h"}})).await;
+        put(&old, "/v1/session/create").await;
+        let created = keys(&cluster, "/services/web/").await[0].create_revision;
+        cluster.kill("a");
+        launch(&cluster, "new", |settings| {
+            settings.node = None;
+            settings.state_dir = old.state_file("");
+            settings.ttl = 100 * SECOND;
+            settings.critical_after = Some(10 * SECOND);
+        });
+        sleep(2 * SECOND).await;
+        assert_eq!(keys(&cluster, "/services/web/").await[0].create_revision, created);
+        assert_eq!(leases(&cluster).await.len(), 4, "the old leases have ended");
+        cluster.kill("new");
+        for (seconds, is_late, sessions) in [(10, true, 1), (80, true, 1), (30, true, 0), (11, false, 0)] {
+            sleep(seconds * SECOND).await;
+            assert_eq!((all_are(&cluster, "late").await, session_count(&cluster).await), (is_late, sessions));
+        }
+    });
+}
+
+#[test]
+fn a_second_agent_is_refused_before_it_changes_anything() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let first = busy_agent(&cluster).await;
+        let before = keys(&cluster, "/").await;
+        fs::create_dir_all("clone.agent/instances").unwrap();
+        fs::copy(first.state_file("node-id"), "clone.agent/node-id").unwrap();
+        for file in fs::read_dir(first.state_file("instances")).unwrap().map(Result::unwrap) {
+            fs::copy(file.path(), format!("clone.agent/instances/{}", file.file_name().display())).unwrap();
+        }
+        for host in ["stranger", "clone"] {
+            let second = launch(&cluster, host, node_a);
+            cluster.refuse(host);
+            second.wait_until_listening().await;
+            register(&second, with_ttl("web-1")).await;
+            register(&second, with_ttl("web-2")).await;
+            put(&second, "/v1/agent/service/deregister/web-1").await;
+            cluster.heal(host);
+            wait_for_log(&cluster, host, REFUSED).await;
+            sleep(5 * SECOND).await;
+            assert_eq!(keys(&cluster, "/").await, before, "{host}");
+        }
+    });
+}
+
+#[test]
+fn one_of_two_agents_that_start_at_once_is_refused() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        for host in ["x", "y"] {
+            launch(&cluster, host, |settings| {
+                node_a(settings);
+                settings.ttl = SECOND;
+            });
+        }
+        sleep(10 * SECOND).await;
+        assert_ne!(cluster.log("x").contains(REFUSED), cluster.log("y").contains(REFUSED));
+        assert_eq!(leases(&cluster).await.len(), 1);
+    });
+}
+
+#[test]
+fn an_agent_keeps_its_sessions_at_a_new_address() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let old = busy_agent(&cluster).await;
+        cluster.kill("a");
+        launch(&cluster, "new", |settings| {
+            node_a(settings);
+            settings.state_dir = old.state_file("");
+            settings.address = Some("10.0.0.2".to_owned());
+        });
+        for _ in 0..30 {
+            sleep(SECOND).await;
+            assert!(all_are(&cluster, "healthy").await);
+        }
+        assert_eq!(session_count(&cluster).await, 1);
+    });
+}
+
+#[test]
+fn an_agent_without_its_directory_replaces_a_silent_one() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let old = busy_agent(&cluster).await;
+        register(&old, with_ttl("web-2")).await;
+        cluster.partition("a");
+        let new = cluster.agent_with("new", node_a).await;
+        register(&new, with_ttl("web-2")).await;
+        eventually_within(10 * SECOND, "the session ends", async || session_count(&cluster).await == 0).await;
+        wait_for_ids(&new, "web", &["web-2"]).await;
+        new.put("/v1/session/create", json!({"Checks": ["service:web-2"]})).await.ok();
+
+        put(&old, "/v1/agent/check/fail/service:web-2").await;
+        cluster.heal("a");
+        wait_for_log(&cluster, "a", REFUSED).await;
+        sleep(30 * SECOND).await;
+        assert_eq!(ids(&new, "web").await, ["web-2"]);
+        assert!(all_are(&cluster, "healthy").await);
+        assert_eq!((session_count(&cluster).await, leases(&cluster).await.len()), (1, 3));
+    });
+}
+
+#[test]
+fn an_agent_that_cannot_join_keeps_its_instances() {
+    simulate(async || {
+        let cluster = TestCluster::start_with(1, &[SMALL_QUOTA]).await;
+        register(&cluster.agent_with("a", like_consul).await, with_ttl("web-1")).await;
+        cluster.fill_store().await;
+        cluster.kill("a");
+        sleep(15 * SECOND).await;
+        cluster.restart("a");
+        eventually("it is renewed", async || all_are(&cluster, "healthy").await).await;
+    });
+}
+
+#[test]
+fn agents_with_limited_users_register_and_survive_force_leave() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let mut agents = Vec::new();
+        for (name, prefix) in [("a", "/consul/"), ("b", "/consul/nodes/"), ("c", "/other/")] {
+            let keys = [services::key_ranges(None).unwrap(), vec![KeyRange::prefix(prefix)]].concat();
+            let agent = cluster.agent_as(name, cluster.add_user(name, keys).await, like_consul).await;
+            register(&agent, with_ttl(name)).await;
+            agents.push(agent);
+        }
+        wait_for_ids(&agents[0], "web?passing", &["a", "b", "c"]).await;
+        let before = keys(&cluster, "/").await;
+        for name in ["a", "b", "c"] {
+            put(&agents[0], &format!("/v1/agent/force-leave/{name}?prune")).await;
+        }
+        assert_eq!(keys(&cluster, "/").await, before);
+        put(&agents[2], "/v1/agent/leave").await;
+        wait_for_ids(&agents[0], "web", &["a", "b"]).await;
+    });
+}
+
+#[test]
+fn a_node_that_has_left_can_return_with_its_instances() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let one = cluster.agent_with("a", like_consul).await;
+        let other = cluster.agent_with("b", like_consul).await;
+        register(&one, with_ttl("web-1")).await;
+        put(&one, "/v1/session/create").await;
+        put(&one, "/v1/agent/leave").await;
+        wait_for_members(&other, json!([["a", 3], ["b", 1]])).await;
+        assert_eq!((keys(&cluster, "/services/").await.len(), session_count(&cluster).await), (0, 0));
+        cluster.restart("a");
+        wait_for_ids(&other, "web?passing", &["web-1"]).await;
+
+        cluster.refuse("a");
+        assert_eq!(one.put("/v1/agent/leave", json!({})).await.status, 503);
+        wait_for_members(&other, json!([["a", 4], ["b", 1]])).await;
+        put(&other, "/v1/agent/force-leave/A").await;
+        wait_for_members(&other, json!([["a", 3], ["b", 1]])).await;
+        put(&other, "/v1/agent/force-leave/a?prune").await;
+        wait_for_members(&other, json!([["b", 1]])).await;
+        assert_eq!(leases(&cluster).await.len(), 1);
+        other.put("/v1/agent/force-leave/a", json!({})).await.fails(500, "No node found");
+        cluster.heal("a");
+        wait_for_ids(&other, "web?passing", &["web-1"]).await;
+    });
+}
+
+#[test]
+fn reload_reads_the_files_and_reports_their_errors() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        fs::create_dir("services").unwrap();
+        let agent =
+            cluster.agent_with("a", |settings| settings.service_files = vec!["services".into()]).await;
+        fs::write("services/web.json", with_ttl("web-1").to_string()).unwrap();
+        put(&agent, "/v1/agent/reload").await;
+        fs::write("services/web.json", "{").unwrap();
+        agent.put("/v1/agent/reload", json!({})).await.fails(500, "web.json");
+        wait_for_ids(&agent, "web", &["web-1"]).await;
+    });
+}
