@@ -5,7 +5,7 @@
 //!
 //! docs/internals/decisions/0028-consul-keys.md explains the design.
 
-mod batches;
+pub(super) mod batches;
 mod delays;
 mod entry;
 pub(super) mod keys;

@@ -4,6 +4,8 @@
 mod answer;
 mod question;
 mod resolvers;
+mod reverse;
+mod style;
 mod targets;
 mod wire;
 mod zone;

@@ -7,11 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     health::{Phase, Verdict},
+    instance::shorten_to,
     outcome::{Level, Outcome},
 };
 
 /// How much of the notes and the output of a node's check is copied. Each of thousands of instances can have a copy.
 const COPIED_CHARS_MAX: usize = 256;
+
+/// The outputs of an instance's checks share this size, and so do their notes. Its value must fit into a request to the cluster.
+const TEXTS_BYTES_MAX: usize = 64 << 10;
 
 /// Defaults are left out, so the usual check is stored as `{"type":"ttl"}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +38,9 @@ pub(crate) struct CheckState {
     pub(crate) output: Box<str>,
     #[serde(rename = "node", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_of_node: bool,
+    /// Consul's `Definition` of an external check. It is only stored and listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) definition: Option<Box<serde_json::Value>>,
 }
 
 /// A [`Level`] that can be stored and compared. The worst one is the greatest.
@@ -71,6 +78,16 @@ impl From<Level> for CheckStatus {
     }
 }
 
+impl From<CheckStatus> for Level {
+    fn from(status: CheckStatus) -> Level {
+        match status {
+            CheckStatus::Passing => Level::Passing,
+            CheckStatus::Warning => Level::Warning,
+            CheckStatus::Critical => Level::Critical,
+        }
+    }
+}
+
 impl CheckState {
     pub(crate) fn with(self, Outcome { level, output }: Outcome) -> CheckState {
         CheckState { status: level.into(), output: output.into(), ..self }
@@ -78,11 +95,7 @@ impl CheckState {
 
     /// What a check of the node means for each of its instances. `None` if it passes.
     pub(super) fn verdict(&self) -> Option<Verdict> {
-        let phase = match self.status {
-            CheckStatus::Passing => return None,
-            CheckStatus::Warning => Phase::Warning,
-            CheckStatus::Critical => Phase::Critical,
-        };
+        let phase = Some(Phase::of(self.status.into())).filter(|phase| *phase != Phase::Passing)?;
         let detail = if self.output.is_empty() { &self.notes } else { &self.output };
         let output = format!("{}: {detail:.COPIED_CHARS_MAX$}", self.name);
         Some(Verdict { phase, output: output.trim_end_matches([':', ' ']).to_owned() })
@@ -104,9 +117,16 @@ pub(super) fn pack(own: Vec<CheckState>, verdicts: &[Verdict], node: &[CheckStat
     let copy = |check: &CheckState| CheckState {
         notes: short(&check.notes),
         output: short(&check.output),
+        definition: None,
         ..check.clone()
     };
-    node.iter().map(copy).chain(judged(own, verdicts)).collect()
+    let share = TEXTS_BYTES_MAX / own.len().max(1);
+    let fit = |check: CheckState| CheckState {
+        notes: shorten_to(&check.notes, share).into(),
+        output: shorten_to(&check.output, share).into(),
+        ..check
+    };
+    node.iter().map(copy).chain(judged(own, verdicts).map(fit)).collect()
 }
 
 /// Reverses [`pack`]. An instance of a library or of an older agent gets one check, and so does a value whose checks contradict its health.

@@ -18,7 +18,7 @@ pub(super) struct Check {
 
 impl From<&CheckState> for Check {
     fn from(state: &CheckState) -> Check {
-        let CheckState { id, name, kind, notes, status, output, is_of_node } = state.clone();
+        let CheckState { id, name, kind, notes, status, output, is_of_node, .. } = state.clone();
         Check { id, name, kind, notes, status, output, is_of_node }
     }
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{
+    external::update_check,
     kv::{BODY_BYTES_MAX, Pair, check_key, encode_without_blocking, sets, too_large},
     query::{check_parameters, check_tenancy, retryable},
 };
@@ -19,7 +20,7 @@ use crate::serve::{
 };
 
 /// Consul's limit.
-const OPERATIONS_MAX: usize = 64;
+const OPERATIONS_MAX: usize = 128;
 
 const VERBS: [(&str, Verb); 13] = [
     ("set", Verb::Set),
@@ -56,6 +57,15 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
         let text = format!("Transaction contains too many operations ({} > {OPERATIONS_MAX})", objects.len());
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
+    if let [only] = &objects[..]
+        && Fields::new(only.clone()).is_set("Check")
+    {
+        return match update_check(&call, Fields::new(only.clone())).await {
+            Ok(check) => Ok(json(&json!({"Results": [{"Check": check}], "Errors": null}))),
+            Err(problem) if problem.status == StatusCode::CONFLICT => Ok(failed([(0, problem.message)])),
+            Err(problem) => Err(retryable(problem)),
+        };
+    }
     let mut operations = Vec::new();
     let mut mistakes = Vec::new();
     for (place, object) in objects.into_iter().enumerate() {
@@ -86,7 +96,10 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
 fn operation(object: Map<String, Value>) -> Result<Result<Operation, String>> {
     let mut outer = Fields::new(object);
     if let Some(name) = ["Node", "Service", "Check", "Session"].into_iter().find(|name| outer.is_set(name)) {
-        return Err(outer.invalid(name, "is not supported; a transaction can only have operations on keys"));
+        return Err(outer.invalid(
+            name,
+            "is not supported; a transaction can only have operations on keys, or one on a check",
+        ));
     }
     let kv = outer.required("KV")?;
     let mut fields = outer.inner("KV", kv)?;

@@ -7,16 +7,18 @@ use std::{
 };
 
 use tenure_client::{
-    Client, Txn,
+    Client, ClientError, Compare, Get, Txn,
     etcdserverpb::{RequestOp, TxnResponse, response_op::Response},
     mvccpb::KeyValue,
 };
 use tokio::{sync::oneshot, task::yield_now};
+use tonic::Code;
 
+use super::keys::VALUES;
 use crate::serve::problem::{Problem, Result};
 
 /// Servers allow this many operations on each path through nested transactions.
-const OPERATIONS_MAX: usize = 128;
+pub(in crate::serve) const OPERATIONS_MAX: usize = 128;
 
 /// This leaves room for three levels, or for three reads in each job.
 const GROUP_LEN_MAX: usize = 40;
@@ -147,7 +149,7 @@ impl Batches {
     }
 }
 
-pub(super) fn txn(operations: impl IntoIterator<Item = RequestOp>) -> Txn {
+pub(in crate::serve) fn txn(operations: impl IntoIterator<Item = RequestOp>) -> Txn {
     operations.into_iter().fold(Txn::new(), Txn::then)
 }
 
@@ -156,11 +158,34 @@ pub(super) fn grouped(operations: Vec<RequestOp>) -> Vec<RequestOp> {
     if operations.len() <= OPERATIONS_MAX {
         return operations;
     }
-    operations.chunks(GROUP_LEN_MAX).map(|group| txn(group.to_vec()).into()).collect()
+    groups(&operations).collect()
+}
+
+fn groups(operations: &[RequestOp]) -> impl Iterator<Item = RequestOp> {
+    operations.chunks(GROUP_LEN_MAX).map(|group| txn(group.to_vec()).into())
+}
+
+/// A transaction that applies the operations only if all conditions hold. Otherwise, it does not succeed, or it fails with an error
+/// that [`is_failed_guard`] recognizes.
+///
+/// Comparisons count toward [`OPERATIONS_MAX`] too. If there are too many for one path, *guards* share them: nested transactions next to
+/// the operations. A guard cannot skip the operations. It reads a future revision instead, so the server refuses the whole request.
+pub(super) fn conditional(conditions: &[Compare], operations: Vec<RequestOp>) -> Txn {
+    let when = |conditions: &[Compare], txn| conditions.iter().cloned().fold(txn, Txn::when);
+    if conditions.len() + GROUP_LEN_MAX <= OPERATIONS_MAX {
+        return when(conditions, txn(grouped(operations)));
+    }
+    let guard = |some| when(some, Txn::new().otherwise(Get::key(VALUES).revision(i64::MAX))).into();
+    txn(conditions.chunks(GROUP_LEN_MAX).map(guard).chain(groups(&operations)))
+}
+
+/// The other errors of a transaction with this code have a reason.
+pub(super) fn is_failed_guard(error: &ClientError) -> bool {
+    error.code() == Some(Code::OutOfRange) && error.reason().is_none()
 }
 
 /// The records that all reads of a transaction have returned.
-pub(super) fn all_records(response: TxnResponse) -> Vec<KeyValue> {
+pub(in crate::serve) fn all_records(response: TxnResponse) -> Vec<KeyValue> {
     let records = |part| match part {
         Response::ResponseRange(range) => range.kvs,
         Response::ResponseTxn(inner) => all_records(inner),
@@ -169,6 +194,6 @@ pub(super) fn all_records(response: TxnResponse) -> Vec<KeyValue> {
     response.responses.into_iter().filter_map(|part| part.response).flat_map(records).collect()
 }
 
-pub(super) fn revision(response: &TxnResponse) -> i64 {
+pub(in crate::serve) fn revision(response: &TxnResponse) -> i64 {
     response.header.unwrap_or_default().revision
 }

@@ -3,7 +3,11 @@
 //! One answer deviates from the RFCs, as Consul's does: `NAME.service` can be an alias and still have SRV records. `_NAME._tcp.service` is
 //! never an alias.
 
-use std::{collections::HashSet, net::IpAddr, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    net::IpAddr,
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream};
 use hickory_proto::{
@@ -11,15 +15,16 @@ use hickory_proto::{
     rr::{
         DNSClass, Name, RData,
         RecordType::{self, A, AAAA, ANY},
-        rdata::{CNAME, NS, SOA, SRV},
+        rdata::{CNAME, NS, PTR, SOA, SRV},
     },
 };
 use tokio::time::sleep;
 
 use super::{
     question::Domain,
+    style::texts,
     targets::{Endpoint, Host, Targets, sample},
-    wire::{Record, Request, Response, Transport},
+    wire::{Owner, Record, Request, Response, Transport},
     zone::{Found, Zone},
 };
 
@@ -40,15 +45,23 @@ const OPTIONAL_WAIT_MAX: Duration = Duration::from_millis(750);
 
 /// `None` if the bytes are no query.
 pub(super) async fn answer(zone: &Zone, bytes: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
-    let request = Request::read(&bytes, transport)?;
+    let request = Request::read(&bytes, transport, zone.style().is_consul())?;
     let mut response = Response::to(&request);
-    let code = match accept(&request) {
+    let code = match accept(&request, zone) {
         Err(code) => code,
         Ok((query, domain)) => {
             let kind = query.query_type;
             let count_max = request.record_count_max();
-            let mut search =
-                Search { zone, kind, count_max, domain, aliases: Vec::new(), response: &mut response };
+            let answer_count_max = request.answer_count_max();
+            let mut search = Search {
+                zone,
+                kind,
+                count_max,
+                answer_count_max,
+                domain,
+                aliases: Vec::new(),
+                response: &mut response,
+            };
             let code = search.run(&query.name).await;
             if code == ResponseCode::ServFail {
                 response.answers.clear();
@@ -64,7 +77,7 @@ pub(super) async fn answer(zone: &Zone, bytes: Vec<u8>, transport: Transport) ->
     response.write(&request)
 }
 
-fn accept(request: &Request) -> Result<(&Query, Domain), ResponseCode> {
+fn accept<'a>(request: &'a Request, zone: &Zone) -> Result<(&'a Query, Domain), ResponseCode> {
     if request.client_edns.is_some_and(|client_edns| client_edns.version != 0) {
         return Err(ResponseCode::BADVERS);
     }
@@ -77,7 +90,8 @@ fn accept(request: &Request) -> Result<(&Query, Domain), ResponseCode> {
     if is_meta || !matches!(query.query_class, DNSClass::IN | DNSClass::ANY) {
         return Err(ResponseCode::NotImp);
     }
-    Ok((query, Domain::of(&query.name).ok_or(ResponseCode::Refused)?))
+    let domain = Domain::of(&query.name).or_else(|| zone.network(&query.name).map(|_| Domain::CONSUL));
+    Ok((query, domain.ok_or(ResponseCode::Refused)?))
 }
 
 /// The search for the records of one query.
@@ -85,6 +99,7 @@ struct Search<'a> {
     zone: &'a Zone,
     kind: RecordType,
     count_max: usize,
+    answer_count_max: usize,
     /// That of the current name.
     domain: Domain,
     /// The names to which aliases have led. The last one is the current name.
@@ -100,13 +115,21 @@ enum Content<'a> {
 
 impl Search<'_> {
     async fn run(&mut self, asked: &Name) -> ResponseCode {
+        if let Some(network) = self.zone.network(asked) {
+            let (code, name) = self.zone.reverse(network).await;
+            let name = name.filter(|_| matches!(self.kind, RecordType::PTR | ANY));
+            self.add_answers(Vec::from_iter(name.map(|name| RData::PTR(PTR(name)))));
+            return code;
+        }
         loop {
             let found = self.zone.find(self.aliases.last().unwrap_or(asked)).await;
             let content = match &found {
                 Found::Unknown => return ResponseCode::ServFail,
                 Found::Missing => return self.deny(ResponseCode::NXDomain),
                 Found::Apex => Content::Data(self.apex().await),
-                Found::Name { targets, may_be_alias } => self.content(targets, *may_be_alias).await,
+                Found::Name { targets, may_be_alias } => {
+                    self.content_with_texts(targets, *may_be_alias).await
+                }
             };
             let hosts = match content {
                 Content::Alias(hosts) => hosts,
@@ -130,8 +153,13 @@ impl Search<'_> {
     }
 
     async fn apex(&mut self) -> Vec<RData> {
-        let server = self.domain.name_server();
+        let server = self.zone.server_name(self.domain);
         match self.kind {
+            RecordType::SOA if self.zone.style().is_consul() => {
+                self.add_additionals(&[&server]).await;
+                self.response.authorities.push(Record { owner: self.owner(), data: RData::NS(NS(server)) });
+                vec![soa(self.domain)]
+            }
             RecordType::SOA => vec![soa(self.domain)],
             RecordType::NS => {
                 self.add_additionals(&[&server]).await;
@@ -140,6 +168,21 @@ impl Search<'_> {
             ANY => vec![soa(self.domain), RData::NS(NS(server))],
             _ => Vec::new(),
         }
+    }
+
+    /// The metadata of a node answers TXT and ANY queries, and accompanies its addresses.
+    async fn content_with_texts<'t>(&mut self, targets: &'t Targets, may_be_alias: bool) -> Content<'t> {
+        if self.kind == RecordType::TXT && !targets.texts.is_empty() {
+            return Content::Data(targets.texts.clone());
+        }
+        let mut content = self.content(targets, may_be_alias).await;
+        let texts = targets.texts.iter().cloned();
+        match (&mut content, self.kind) {
+            (Content::Data(data), ANY) => data.extend(texts),
+            (_, A | AAAA | ANY) => self.add_texts(&self.owner(), texts),
+            _ => {}
+        }
+        content
     }
 
     /// With resolvers, foreign hosts become addresses of the name itself. unbound and BIND would resolve the target of an alias again, and
@@ -175,7 +218,7 @@ impl Search<'_> {
         if self.kind == ANY && addresses.is_empty() {
             return Content::Data(self.services(targets).await);
         }
-        Content::Data(addresses.into_iter().map(RData::from).collect())
+        Content::Data(addresses.into_iter().take(self.answer_count_max).map(RData::from).collect())
     }
 
     /// The SRV records. The addresses of their targets become additional records.
@@ -183,16 +226,23 @@ impl Search<'_> {
         let mut records = Vec::new();
         let mut seen = HashSet::new();
         let mut hosts = Vec::new();
-        for Endpoint { host, port, weight } in sample(&targets.endpoints, self.count_max) {
-            let is_new = seen.insert(host);
+        let mut nodes = HashMap::new();
+        let style = self.zone.style();
+        for endpoint in sample(&targets.endpoints, self.answer_count_max) {
+            let Endpoint { host, port, weight, node, has_node_name } = endpoint;
+            let node = node.as_deref().map(|node| &node.record);
+            let node_name = node.and_then(|node| style.full_name(self.domain, &node.name, "node"));
+            nodes.extend(node_name.clone().zip(node));
+            let node_name = node_name.filter(|_| *has_node_name && matches!(host, Host::Address(_)));
+            let is_new = seen.insert((host, node_name.clone()));
             let name = match host {
                 Host::Name(name) => {
                     hosts.extend((is_new && hosts.len() < HOSTS_MAX).then_some(&**name));
                     Name::clone(name)
                 }
                 Host::Address(address) => {
-                    let name = self.domain.name_of(*address);
-                    let record = || Record { owner: Some(name.clone()), data: (*address).into() };
+                    let name = node_name.unwrap_or_else(|| style.address_name(self.domain, *address));
+                    let record = || Record { owner: Owner::Name(name.clone()), data: (*address).into() };
                     self.response.additionals.extend(is_new.then(record));
                     name
                 }
@@ -202,7 +252,20 @@ impl Search<'_> {
         if !hosts.is_empty() {
             self.add_additionals(&hosts).await;
         }
+        for (name, node) in nodes {
+            self.add_texts(&Owner::Name(name), texts(&node.meta));
+        }
         records
+    }
+
+    fn add_texts(&mut self, owner: &Owner, texts: impl Iterator<Item = RData>) {
+        let room = self.count_max.saturating_sub(self.response.additionals.len());
+        self.response.additionals.extend(texts.take(room).map(|data| Record { owner: owner.clone(), data }));
+    }
+
+    /// The current name.
+    fn owner(&self) -> Owner {
+        self.aliases.last().cloned().map_or(Owner::QUESTION, Owner::Name)
     }
 
     async fn add_additionals(&mut self, hosts: &[&Name]) {
@@ -214,7 +277,7 @@ impl Search<'_> {
         all.sort_unstable();
         all.dedup();
         let record = |(place, address): (usize, IpAddr)| Record {
-            owner: Some(hosts[place].clone()),
+            owner: Owner::Name(hosts[place].clone()),
             data: address.into(),
         };
         self.response.additionals.extend(all.into_iter().take(self.count_max).map(record));
@@ -262,13 +325,15 @@ impl Search<'_> {
     }
 
     fn add_answers(&mut self, data: Vec<RData>) {
-        let owner = self.aliases.last();
-        self.response.answers.extend(data.into_iter().map(|data| Record { owner: owner.cloned(), data }));
+        let owner = self.owner();
+        self.response.answers.extend(data.into_iter().map(|data| Record { owner: owner.clone(), data }));
     }
 
     /// The SOA record says that nobody may cache the negative answer (RFC 2308, section 3).
     fn deny(&mut self, code: ResponseCode) -> ResponseCode {
-        self.response.authorities.push(Record { owner: Some(self.domain.name(&[])), data: soa(self.domain) });
+        self.response
+            .authorities
+            .push(Record { owner: Owner::Name(self.domain.name(&[])), data: soa(self.domain) });
         code
     }
 }

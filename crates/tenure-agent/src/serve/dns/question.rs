@@ -37,6 +37,8 @@ pub(super) struct Reading<'a> {
 }
 
 impl Domain {
+    pub(super) const CONSUL: Domain = Domain("consul");
+
     pub(super) fn of(name: &Name) -> Option<Domain> {
         let last = name.iter().next_back()?;
         DOMAINS.into_iter().find(|domain| domain.as_bytes().eq_ignore_ascii_case(last)).map(Domain)
@@ -44,20 +46,16 @@ impl Domain {
 
     /// The name with these labels before the domain.
     pub(super) fn name(self, labels: &[&str]) -> Name {
-        let append = |name: Name, label: &&str| name.append_label(label.as_bytes()).expect("it is short");
-        labels.iter().chain([&self.0]).fold(Name::root(), append)
+        self.checked_name(labels.iter().copied()).expect("it is short")
+    }
+
+    /// `None` if a label is empty or too long.
+    pub(super) fn checked_name<'a>(self, labels: impl Iterator<Item = &'a str>) -> Option<Name> {
+        labels.chain([self.0]).try_fold(Name::root(), |name, label| name.append_label(label.as_bytes()).ok())
     }
 
     pub(super) fn name_server(self) -> Name {
         self.name(&["ns"])
-    }
-
-    pub(super) fn name_of(self, address: IpAddr) -> Name {
-        let hex = match address {
-            IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
-            IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
-        };
-        self.name(&[&hex, "addr"])
     }
 }
 
@@ -111,6 +109,21 @@ pub(super) fn parents(name: &str) -> impl Iterator<Item = &str> {
     name.match_indices('.').map(|(at, _)| &name[at + 1..])
 }
 
+/// Current Consul also accepts the datacenter as `NAME.dc`. This removes the label `dc`, if the name has it.
+pub(super) fn without_dc_label(name: &Name) -> Option<Name> {
+    let labels: Vec<_> = name.iter().collect();
+    let [rest @ .., label, domain] = &labels[..] else { return None };
+    label.eq_ignore_ascii_case(b"dc").then(|| Name::from_labels([rest, &[*domain]].concat()).ok())?
+}
+
+/// The first label of `HEX.addr.DOMAIN`.
+pub(super) fn hex(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
+        IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
+    }
+}
+
 fn address(hex: &str) -> Option<IpAddr> {
     match hex.len() {
         _ if hex.starts_with('+') => None,
@@ -153,7 +166,7 @@ mod tests {
     #[test]
     fn other_names_are_told_apart() {
         for address in ["10.0.0.7", "2001:db8::1"].map(|text| text.parse().expect(text)) {
-            assert_eq!(Question::of(&Domain("consul").name_of(address), "dc1"), Question::Address(address));
+            assert_eq!(question(&format!("{}.addr.consul", hex(address))), Question::Address(address));
         }
         assert_eq!(question("0a000007.addr.dc1.consul"), Question::Address([10, 0, 0, 7].into()));
         assert_eq!(question("A.b.node.dc1.consul"), Question::Node("a.b".into()));

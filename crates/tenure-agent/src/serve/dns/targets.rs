@@ -1,16 +1,13 @@
 //! The addresses, host names and ports to which a DNS name resolves, without duplicates. A query takes a random sample, so it does not
 //! read them all.
 
-use std::{collections::HashSet, net::IpAddr};
+use std::{collections::HashSet, net::IpAddr, sync::Arc};
 
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::rr::{Name, RData, RecordType};
 use rand::seq::IndexedRandom;
 
 use super::question::Domain;
-use crate::{
-    serve::instance::{details, weight},
-    services::Instance,
-};
+use crate::serve::member::Member;
 
 #[derive(Default)]
 pub(super) struct Targets {
@@ -21,12 +18,18 @@ pub(super) struct Targets {
     pub(super) has_foreign_hosts: bool,
     /// Only services have them.
     pub(super) endpoints: Vec<Endpoint>,
+    /// TXT records. Only nodes have them.
+    pub(super) texts: Vec<RData>,
 }
 
 pub(super) struct Endpoint {
     pub(super) host: Host,
     pub(super) port: u16,
     pub(super) weight: u16,
+    /// Set if answers include the metadata of the node.
+    pub(super) node: Option<Arc<Member>>,
+    /// Whether its SRV record points to that node.
+    pub(super) has_node_name: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -36,28 +39,25 @@ pub(super) enum Host {
 }
 
 impl Targets {
-    pub(super) fn of_host(host: Option<Host>) -> Targets {
+    pub(super) fn of_hosts(hosts: impl IntoIterator<Item = Host>) -> Targets {
         let mut targets = Targets::default();
-        if let Some(host) = host {
-            targets.add(host);
-        }
+        hosts.into_iter().for_each(|host| targets.add(host));
         targets
     }
 
-    pub(super) fn of_instances<'a>(instances: impl Iterator<Item = &'a Instance>) -> Targets {
+    /// Each endpoint comes with its hosts for A and AAAA queries.
+    pub(super) fn of_endpoints(all: impl Iterator<Item = (Endpoint, Vec<Host>)>) -> Targets {
         let mut targets = Targets::default();
         let mut hosts = HashSet::new();
         let mut endpoints = HashSet::new();
-        for instance in instances {
-            let Some(host) = Host::parse(&instance.record.address) else { continue };
-            let port = instance.record.port.unwrap_or(0);
-            for host in [host.clone()].into_iter().chain(other_family(instance, &host)) {
+        for (endpoint, own_hosts) in all {
+            for host in own_hosts {
                 if hosts.insert(host.clone()) {
                     targets.add(host);
                 }
             }
-            if endpoints.insert((host.clone(), port)) {
-                targets.endpoints.push(Endpoint { host, port, weight: weight(instance) });
+            if endpoints.insert((endpoint.host.clone(), endpoint.port)) {
+                targets.endpoints.push(endpoint);
             }
         }
         targets
@@ -85,20 +85,20 @@ impl Targets {
     }
 }
 
-/// The tagged IPv6 address of an instance with an IPv4 address, and the reverse.
-fn other_family(instance: &Instance, host: &Host) -> Option<Host> {
-    let Host::Address(own) = host else { return None };
-    let tagged = details(instance).addresses.remove(if own.is_ipv4() { "lan_ipv6" } else { "lan_ipv4" })?;
-    Host::parse(&tagged.address)
-        .filter(|other| matches!(other, Host::Address(other) if other.is_ipv4() != own.is_ipv4()))
-}
-
 /// In random order.
 pub(super) fn sample<T>(all: &[T], count_max: usize) -> impl Iterator<Item = &T> {
     all.choose_multiple(&mut rand::rng(), count_max)
 }
 
 impl Host {
+    /// `None` for a host name.
+    pub(super) fn is_ipv4(&self) -> Option<bool> {
+        match self {
+            Host::Address(address) => Some(address.is_ipv4()),
+            Host::Name(_) => None,
+        }
+    }
+
     /// `None` if the text is neither an IP address nor a host name in ASCII.
     pub(super) fn parse(text: &str) -> Option<Host> {
         if let Ok(address) = text.trim_matches(['[', ']']).parse::<IpAddr>() {

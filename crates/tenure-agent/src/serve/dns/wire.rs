@@ -1,5 +1,7 @@
 //! Reads the bytes of a query, and writes those of a response within the size that the client accepts.
 
+use std::{collections::HashMap, mem};
+
 use hickory_proto::{
     ProtoError,
     op::{Edns, Header, HeaderCounts, MessageType, Metadata, Query, emit_message_parts},
@@ -10,7 +12,7 @@ use hickory_proto::{
 /// Every client accepts this much over UDP.
 const UDP_BYTES_MIN: u16 = 512;
 
-/// The largest answer over UDP, whatever the client offers. HAProxy takes this much.
+/// The largest answer over UDP, unless the agent answers like Consul. HAProxy takes this much.
 const UDP_BYTES_MAX: u16 = 8192;
 
 /// A message can have 64 KiB. A resolver needs room for its own records, such as cookies. BIND would otherwise return no records at all.
@@ -19,8 +21,23 @@ const TCP_BYTES_MAX: u16 = 63 << 10;
 /// The size of the shortest record.
 const RECORD_BYTES_MIN: u16 = 16;
 
-/// A compressed name that points to the question, which follows the header.
-const QUESTION_POINTER: u16 = 0xc000 | 12;
+/// Consul sends this many answers to a client that accepts only [`UDP_BYTES_MIN`].
+const SHORT_ANSWERS_MAX: usize = 3;
+
+/// The question follows the header.
+const HEADER_BYTES: usize = 12;
+
+/// The type and the class of the question.
+const QUESTION_FIELDS_BYTES: usize = 4;
+
+/// The type, class, TTL and length of a record.
+const RECORD_FIELDS_BYTES: usize = 10;
+
+/// The record for EDNS, without options.
+const EDNS_BYTES: usize = 11;
+
+/// A compressed name has these bits, and the offset of an earlier name in the others.
+const POINTER: u16 = 0xc000;
 
 /// The flag TC in the third byte of the header.
 const TRUNCATED: u8 = 0b10;
@@ -38,6 +55,8 @@ pub(super) struct Request {
     pub(super) client_edns: Option<ClientEdns>,
     pub(super) is_malformed: bool,
     transport: Transport,
+    /// Whether a response that is too long gets fewer answers instead of the flag TC, as in Consul.
+    gets_subset: bool,
 }
 
 /// What a client says about itself with EDNS.
@@ -57,21 +76,32 @@ pub(super) struct Response {
 
 /// Its TTL is 0, so nobody caches it.
 pub(super) struct Record {
-    /// `None` is the name in the question. The library compresses only 120 names, which would halve the records in a long answer.
-    pub(super) owner: Option<Name>,
+    pub(super) owner: Owner,
     pub(super) data: RData,
+}
+
+/// The name of a record.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) enum Owner {
+    Name(Name),
+    /// The offset of an earlier name. The library compresses only 120 names, which would halve the records in a long answer.
+    At(u16),
+}
+
+impl Owner {
+    pub(super) const QUESTION: Owner = Owner::At(HEADER_BYTES as u16);
 }
 
 impl Request {
     /// `None` if the bytes are no query.
-    pub(super) fn read(bytes: &[u8], transport: Transport) -> Option<Request> {
+    pub(super) fn read(bytes: &[u8], transport: Transport, gets_subset: bool) -> Option<Request> {
         let mut decoder = BinDecoder::new(bytes);
         let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
         if metadata.message_type != MessageType::Query {
             return None;
         }
         let mut request =
-            Request { metadata, query: None, client_edns: None, is_malformed: false, transport };
+            Request { metadata, query: None, client_edns: None, is_malformed: false, transport, gets_subset };
         request.is_malformed = request.read_sections(&mut decoder, counts).is_none();
         Some(request)
     }
@@ -98,12 +128,18 @@ impl Request {
         (self.response_bytes_max() / RECORD_BYTES_MIN).into()
     }
 
+    /// How many addresses or SRV records of one name the response can have.
+    pub(super) fn answer_count_max(&self) -> usize {
+        let is_short = self.gets_subset && self.response_bytes_max() == UDP_BYTES_MIN;
+        if is_short { SHORT_ANSWERS_MAX } else { self.record_count_max() }
+    }
+
     fn response_bytes_max(&self) -> u16 {
         match self.transport {
             Transport::Udp => self
                 .client_edns
                 .map_or(0, |client_edns| client_edns.udp_bytes)
-                .clamp(UDP_BYTES_MIN, UDP_BYTES_MAX),
+                .clamp(UDP_BYTES_MIN, if self.gets_subset { TCP_BYTES_MAX } else { UDP_BYTES_MAX }),
             Transport::Tcp => TCP_BYTES_MAX,
         }
     }
@@ -128,6 +164,9 @@ impl Response {
 
     /// If it is too large, the additional records are left out first (RFC 2181, section 9), and then answers.
     pub(super) fn write(mut self, request: &Request) -> Option<Vec<u8>> {
+        if request.gets_subset {
+            return self.write_subset(request);
+        }
         let mut bytes = self.write_what_fits(request)?;
         if bytes[2] & TRUNCATED != 0 && !self.additionals.is_empty() {
             self.additionals.clear();
@@ -138,6 +177,58 @@ impl Response {
             bytes[2] &= !TRUNCATED;
         }
         Some(bytes)
+    }
+
+    /// Never sets the flag TC, because HAProxy discards such an answer and does not try TCP. Metadata is left out first.
+    fn write_subset(mut self, request: &Request) -> Option<Vec<u8>> {
+        let is_text = |record: &Record| record.data.record_type() == RecordType::TXT;
+        let mut texts: Vec<_>;
+        (texts, self.additionals) = mem::take(&mut self.additionals).into_iter().partition(is_text);
+        if self.answers.first().is_some_and(|first| first.data.record_type() == RecordType::SRV) {
+            let count = self.answers.len();
+            self.keep_services_that_fit(request)?;
+            if self.answers.len() < count {
+                texts.clear();
+            }
+        }
+        let address_count = self.additionals.len();
+        self.additionals.extend(texts);
+        let mut bytes = self.write_what_fits(request)?;
+        if bytes[2] & TRUNCATED != 0 && self.additionals.len() > address_count {
+            self.additionals.truncate(address_count);
+            bytes = self.write_what_fits(request)?;
+        }
+        bytes[2] &= !TRUNCATED;
+        Some(bytes)
+    }
+
+    /// Keeps the SRV records that fit together with the addresses of their targets, and at least one.
+    fn keep_services_that_fit(&mut self, request: &Request) -> Option<()> {
+        let mut by_owner = HashMap::<_, Vec<_>>::new();
+        for record in mem::take(&mut self.additionals) {
+            by_owner.entry(record.owner.clone()).or_default().push(record);
+        }
+        // Targets are never compressed (RFC 2782), so this offset is exact.
+        let mut end = HEADER_BYTES + name_bytes(&request.query.as_ref()?.name) + QUESTION_FIELDS_BYTES;
+        let mut additional_bytes = EDNS_BYTES;
+        for answer in mem::take(&mut self.answers) {
+            let RData::SRV(service) = &answer.data else { break };
+            end += answer.bytes_max()?;
+            let mut addresses = by_owner.remove(&Owner::Name(service.target.clone())).unwrap_or_default();
+            let offset = u16::try_from(end - name_bytes(&service.target)).ok().filter(|at| at & POINTER == 0);
+            for address in &mut addresses {
+                if let Some(offset) = offset {
+                    address.owner = Owner::At(offset);
+                }
+                additional_bytes += address.bytes_max()?;
+            }
+            if end + additional_bytes > request.response_bytes_max().into() && !self.answers.is_empty() {
+                break;
+            }
+            self.answers.push(answer);
+            self.additionals.extend(addresses);
+        }
+        Some(())
     }
 
     fn write_what_fits(&self, request: &Request) -> Option<Vec<u8>> {
@@ -166,11 +257,26 @@ impl Response {
     }
 }
 
+impl Record {
+    fn bytes_max(&self) -> Option<usize> {
+        let owner_bytes = match &self.owner {
+            Owner::Name(name) => name_bytes(name),
+            Owner::At(offset) => size_of_val(offset),
+        };
+        Some(owner_bytes + RECORD_FIELDS_BYTES + self.data.to_bytes().ok()?.len())
+    }
+}
+
+/// Its size without compression.
+fn name_bytes(name: &Name) -> usize {
+    name.iter().map(|label| 1 + label.len()).sum::<usize>() + 1
+}
+
 impl BinEncodable for Record {
     fn emit(&self, encoder: &mut BinEncoder<'_>) -> Result<(), ProtoError> {
         match &self.owner {
-            Some(name) => name.emit(encoder)?,
-            None => encoder.emit_u16(QUESTION_POINTER)?,
+            Owner::Name(name) => name.emit(encoder)?,
+            Owner::At(offset) => encoder.emit_u16(POINTER | offset)?,
         }
         self.data.record_type().emit(encoder)?;
         DNSClass::IN.emit(encoder)?;

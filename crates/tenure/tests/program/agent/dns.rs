@@ -1,5 +1,7 @@
 //! DNS over UDP and TCP. compat/programs/test_resolvers.py tests it behind real resolvers.
 
+mod like_consul;
+
 use std::{
     collections::BTreeSet,
     io::{Read, Write},
@@ -538,6 +540,25 @@ fn headers_and_edns_follow_the_rfcs() {
         stream.write_all(&[&(bytes.len() as u16).to_be_bytes(), &bytes[..]].concat()).expect("it reads");
         assert_eq!(read_answer(&mut stream).metadata.id.to_be_bytes(), bytes[..2]);
     }
+}
+
+#[test]
+fn an_agent_that_restarts_without_its_cluster_answers_unless_the_copy_is_too_old() {
+    let mut server = Server::start_any();
+    put_instances(&server, "db", ["10.0.0.9:5432".to_owned()].into_iter());
+    let mut agent = Agent::start(&server, &["--address=10.0.0.7"]);
+    let mut strict = Agent::start(&server, &["--node=b", "--max-stale=5s"]);
+    register(&agent, json!({"Name": "web", "Tags": ["v1"]}));
+    wait_for("the copies are saved", || {
+        [&agent, &strict].iter().all(|one| one.state_file("copy/manifest").exists())
+    });
+    server.kill();
+    agent.restart();
+    strict.restart();
+    assert_eq!(data(&ask(&agent, "db.service.consul", A).answers), ["10.0.0.9"]);
+    assert_eq!(data(&ask(&agent, "v1.web.service.consul", A).answers), ["10.0.0.7"]);
+    assert_eq!(ask(&agent, "other.service.consul", A).metadata.response_code, NXDomain);
+    assert_eq!(ask(&strict, "db.service.consul", A).metadata.response_code, ServFail);
 }
 
 #[test]
