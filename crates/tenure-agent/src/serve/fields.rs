@@ -92,11 +92,9 @@ impl Fields {
         }
     }
 
-    /// Services and checks have these fields in common.
-    pub(super) fn refuse_acls_and_namespaces(&mut self) -> Result<()> {
-        if self.is_set("Token") {
-            return Err(self.invalid("Token", "Consul's ACLs are not supported; leave it out"));
-        }
+    /// Services and checks have these fields in common. `Token` is for Consul's ACLs, and has no effect.
+    pub(super) fn refuse_namespaces(&mut self) -> Result<()> {
+        self.take("Token");
         for name in ["Namespace", "Partition"] {
             if self.text(name)?.is_some_and(|value| value != "default") {
                 return Err(self.invalid(name, "only `default` is supported"));
@@ -106,13 +104,13 @@ impl Fields {
     }
 
     pub(super) fn peek(&self, name: &str) -> Option<&Value> {
-        self.rest.iter().find(|(key, _)| letters(key).eq(letters(name))).map(|(_, value)| value)
+        self.rest.iter().find(|(key, _)| is_same_name(key, name)).map(|(_, value)| value)
     }
 
     /// The value as it is, even if it is `null`. If there are several spellings, it takes one that has a value.
     pub(super) fn take(&mut self, name: &str) -> Option<Value> {
         self.known.push(name.to_owned());
-        let spellings = self.rest.iter().filter(|(key, _)| letters(key).eq(letters(name)));
+        let spellings = self.rest.iter().filter(|(key, _)| is_same_name(key, name));
         let key = spellings.min_by_key(|(_, value)| is_empty(value))?.0.clone();
         self.rest.remove(&key)
     }
@@ -129,7 +127,7 @@ impl Fields {
         let distance =
             |known: &&String| strsim::osa_distance(&name.to_ascii_lowercase(), &known.to_ascii_lowercase());
         let why = match self.known.iter().min_by_key(distance) {
-            Some(known) if letters(known).eq(letters(name)) => "is set twice".to_owned(),
+            Some(known) if is_same_name(known, name) => "is set twice".to_owned(),
             Some(known) if distance(&known) <= 2 => format!("is unknown; did you mean {known}?"),
             _ => "is unknown; /api/v1/openapi.yaml lists the fields".to_owned(),
         };
@@ -139,6 +137,10 @@ impl Fields {
     pub(super) fn invalid(&self, name: &str, why: impl std::fmt::Display) -> Problem {
         Problem::invalid(format!("field {}{name}: {why}", self.prefix))
     }
+}
+
+pub(super) fn is_same_name(one: &str, other: &str) -> bool {
+    letters(one).eq(letters(other))
 }
 
 fn letters(name: &str) -> impl Iterator<Item = u8> {

@@ -3,14 +3,22 @@
 //! Each change replaces the task of an instance. The new one continues with the lease, and with the results and TTLs of the checks.
 //! It takes over the running probes of the checks that have not changed.
 
+mod admission;
+mod address;
 mod check;
 mod definition;
 mod edits;
 mod files;
 mod former;
+mod identity;
+mod leftovers;
+mod listed;
 mod node;
+mod record;
 mod reload;
+mod removal;
 mod restart;
+mod rules;
 mod saved;
 mod source;
 mod table;
@@ -28,10 +36,11 @@ use tenure_client::{Client, LeaseId};
 use tokio::{
     sync::{self, mpsc, watch},
     task::spawn_blocking,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 
 use self::{
+    admission::Admission,
     check::Defined,
     definition::{Definition, NODE, Progress},
     former::FormerIds,
@@ -39,10 +48,11 @@ use self::{
     table::{Running, Table, Task},
 };
 pub(super) use self::{
-    check::{NODE_MAINTENANCE, SERVICE_MAINTENANCE},
-    definition::{DETAILS, Details, TaggedAddress, Weights, default_check_id, intended_id},
+    check::{ID_BYTES_MAX as CHECK_ID_BYTES_MAX, NODE_MAINTENANCE, SERVICE_MAINTENANCE},
+    record::{DETAILS, Details, NamedPort, RecordContext, TaggedAddress, Weights, check_address, read_record},
+    definition::{CHECKS_MAX, connect, default_check_id, intended_id, names},
     edits::Changed,
-    node::{Node, host_name, split_id},
+    node::{Node, host_name, instance_key, split_id, stored_id},
 };
 use super::{
     problem::{Problem, Result},
@@ -50,7 +60,7 @@ use super::{
     state_dir::StateDir,
 };
 use crate::services::{
-    CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, ServiceError, Services,
+    CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, Services,
     Stage, StageCell, StageQueue, StageSink, Start,
 };
 
@@ -64,6 +74,7 @@ const ID_MUTEX_COUNT: u64 = 256;
 
 pub(super) struct Local {
     pub(super) node: Node,
+    pub(super) admission: Admission,
     client: Client,
     services: Services,
     dir: Arc<StateDir>,
@@ -99,6 +110,7 @@ impl Local {
         let (stage_queue, queued_stages) = mpsc::unbounded_channel();
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
+            admission: Admission::new(&services, settings.like_consul),
             client: client.with_write_ids(),
             services,
             dir: Arc::new(dir),
@@ -147,7 +159,7 @@ impl Local {
                 progress.entry(check.id.clone()).and_modify(|one| one.reported_at = Some(Instant::now()));
             }
             if !replaces_checks {
-                definition = definition.keep(old.checks.into_iter().map(Defined::into_added), &self.node)?;
+                definition = definition.keep_checks_of(&old, &self.node)?;
             }
         }
         Ok(self.add(&definition, &progress).await?.then_some(definition.instance))
@@ -188,7 +200,7 @@ impl Local {
         let before = self.current(&definition.key).map(|(old, _)| old.checks).unwrap_or_default();
         let old = {
             let mut table = self.table();
-            table.admit(definition, self.count_max)?;
+            table.admit(definition, self.count_max, &self.node.rules)?;
             table.insert(definition, progress)
         };
         warn_of_ignored(&before, &definition.checks);
@@ -313,7 +325,7 @@ impl Local {
         Ok(Some(own))
     }
 
-    /// Records permanently that this agent has refused or removed an ID.
+    /// Records permanently that this agent has had or refused an ID.
     pub(super) async fn remember(&self, id: &str) {
         let former = Arc::clone(&self.former);
         let insert = move |dir: &StateDir, key: &str| {
@@ -327,26 +339,6 @@ impl Local {
     pub(super) async fn remembers(&self, id: &str) -> Result<bool> {
         let former = Arc::clone(&self.former);
         self.on_disk(&self.node.key(id), move |dir, key| former.contains(dir, key)).await
-    }
-
-    /// Removes an instance from the cluster, and ends its maintenance or moves it to `new_service`. Without an answer, this goes on in the background.
-    async fn leave(&self, service: &str, handle: Handle, new_service: Option<&str>) {
-        let new_service = new_service.map(str::to_owned);
-        let services = self.services.clone();
-        let service = service.to_owned();
-        let id = handle.id().to_owned();
-        let lease = handle.detach().await;
-        let leave = tokio::spawn(async move {
-            // Without a lease, there is nothing to wait for. So an outage leaves at most one task for each listed instance.
-            while let Err(ServiceError::Client(error)) =
-                services.retire(&service, &id, lease, new_service.as_deref()).await
-                && error.is_passing()
-                && lease.is_some()
-            {
-                sleep(RETRY_PAUSE).await;
-            }
-        });
-        let _ = timeout(CLUSTER_WAIT_MAX, leave).await;
     }
 
     /// Writes the files of an instance that are out of date. Without a lease, the saved one remains.
@@ -492,8 +484,8 @@ impl Local {
         (table.instances().count(), running.filter(|one| !one.stage_cell.stage().is_registered()).count())
     }
 
-    /// Stops all checks and renewals, and leaves the instances in the list.
-    pub(super) async fn detach(&self) {
+    /// Stops all checks and renewals, and leaves the instances in the list. Returns their leases.
+    pub(super) async fn detach(&self) -> Vec<LeaseId> {
         // Changes that have begun are saved first.
         let _guards = join_all(self.id_mutexes.iter().map(sync::Mutex::lock)).await;
         let entries = {
@@ -501,7 +493,8 @@ impl Local {
             table.is_closed = true;
             std::mem::take(&mut table.entries)
         };
-        join_all(entries.into_values().filter_map(|entry| entry.into_handle()).map(Handle::detach)).await;
+        let handles = entries.into_values().filter_map(|entry| entry.into_handle());
+        join_all(handles.map(Handle::detach)).await.into_iter().flatten().collect()
     }
 
     /// Waits for other changes to this instance, and blocks further ones until the guard is dropped.

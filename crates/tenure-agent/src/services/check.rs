@@ -97,7 +97,7 @@ impl From<Check> for CheckSpec {
     fn from(Check { kind, every, timeout, fail, pass, drop_after }: Check) -> CheckSpec {
         let action = match kind {
             Kind::Http(target) => Action::Http(unpack(target), Box::default()),
-            Kind::Tcp(target) => Action::Tcp(unpack(target)),
+            Kind::Tcp(target) => Action::Tcp(Destination { uses_tls: false, ..unpack(target) }),
             Kind::Grpc(target) => Action::Grpc(unpack(target)),
             Kind::Command(command) => Action::Command(command),
             Kind::Report => Action::Report,

@@ -223,6 +223,8 @@ impl Checker {
                         .await
                 }
             };
+            counter.skips_thresholds |=
+                outcome.is_err() && self.probe.as_ref().is_some_and(Probe::fails_at_first_timeout);
             self.count(&mut counter, outcome.unwrap_or_else(|_| no_result(timeout)));
             if self.probe.is_some() {
                 time::sleep(pause).await;
@@ -231,7 +233,8 @@ impl Checker {
         }
     }
 
-    fn count(&self, counter: &mut ThresholdCounter, Outcome { level, output }: Outcome) {
+    fn count(&self, counter: &mut ThresholdCounter, outcome: Outcome) {
+        let Outcome { level, output } = outcome.cut_to(self.schedule.output_bytes_max);
         let sink = lock(&self.sink);
         // A service that has restarted and registered again gets the full time before it is dropped.
         counter.unhealthy_since = counter.unhealthy_since.max(sink.since);
@@ -252,26 +255,36 @@ async fn next(reports: &mut watch::Receiver<Option<Outcome>>) -> Outcome {
     pending().await
 }
 
-/// Counts consecutive results of a check, and changes its phase when they reach the threshold `fail` or `pass`.
+/// Counts consecutive results of a check, and changes its phase when they reach the threshold `warn`, `fail` or `pass`.
 struct ThresholdCounter {
+    warn: u32,
     fail: u32,
     pass: u32,
     drop_after: Option<Duration>,
     phase: Phase,
-    /// The number of results in a row that contradict the phase.
-    against_count: u32,
+    /// The number of results in a row that are critical, or are not. One of the two is 0.
+    failure_count: u32,
+    success_count: u32,
+    /// Whether failures have caused the current warning. It then ends only after `pass` successes.
+    warns_of_failures: bool,
+    /// Whether the next result decides alone.
+    skips_thresholds: bool,
     unhealthy_since: Instant,
 }
 
 impl ThresholdCounter {
     fn new(schedule: &Schedule, now: Instant) -> ThresholdCounter {
-        let Schedule { fail, pass, drop_after, .. } = *schedule;
+        let Schedule { warn, fail, pass, drop_after, like_consul, .. } = *schedule;
         ThresholdCounter {
+            warn,
             fail,
             pass,
             drop_after,
             phase: Phase::Unchecked,
-            against_count: 0,
+            failure_count: 0,
+            success_count: 0,
+            warns_of_failures: false,
+            skips_thresholds: like_consul,
             unhealthy_since: now,
         }
     }
@@ -282,22 +295,39 @@ impl ThresholdCounter {
     }
 
     fn record(&mut self, level: Level, now: Instant) -> Phase {
-        let has_passed = level != Level::Critical;
-        let was_healthy = self.phase.is_healthy();
-        self.against_count = if has_passed == was_healthy { 0 } else { self.against_count + 1 };
-        let needed = if was_healthy { self.fail } else { self.pass };
-        if self.against_count >= needed {
-            self.against_count = 0;
-            self.phase = Phase::of(level);
-            self.unhealthy_since = now;
-        } else if (has_passed && was_healthy) || (!has_passed && self.phase == Phase::Unchecked) {
-            // Neither a warning nor the first failure changes the health, so they count at once.
-            self.phase = Phase::of(level);
+        let weight = if mem::take(&mut self.skips_thresholds) { u32::MAX } else { 1 };
+        match level {
+            Level::Critical => self.record_failure(weight, now),
+            Level::Passing | Level::Warning => self.record_success(weight, level),
         }
         let is_over = |after| now.duration_since(self.unhealthy_since) >= after;
         if self.phase == Phase::Critical && self.drop_after.is_some_and(is_over) {
             self.phase = Phase::Dropped;
         }
         self.phase
+    }
+
+    fn record_success(&mut self, weight: u32, level: Level) {
+        self.failure_count = 0;
+        self.success_count = self.success_count.saturating_add(weight);
+        if self.success_count >= self.pass || (self.phase.is_healthy() && !self.warns_of_failures) {
+            self.phase = Phase::of(level);
+            self.warns_of_failures = false;
+        }
+    }
+
+    fn record_failure(&mut self, weight: u32, now: Instant) {
+        self.success_count = 0;
+        self.failure_count = self.failure_count.saturating_add(weight);
+        if !self.phase.is_healthy() {
+            // A failure never leads back to a warning, which counts as healthy.
+            self.phase = self.phase.max(Phase::Critical);
+        } else if self.failure_count >= self.fail {
+            self.phase = Phase::Critical;
+            self.unhealthy_since = now;
+        } else if self.failure_count >= self.warn {
+            self.phase = Phase::Warning;
+            self.warns_of_failures = true;
+        }
     }
 }

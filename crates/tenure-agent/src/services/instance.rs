@@ -79,14 +79,20 @@ impl Instance {
         maintenance: Option<String>,
         is_late: bool,
     ) -> Instance {
-        let state = match record.health {
-            _ if is_late => State::Late,
-            _ if maintenance.is_some() => State::Maintenance,
-            Health::Critical => State::Critical,
-            Health::Healthy => State::Healthy,
-        };
+        let state = State::of(record.health, maintenance.is_some(), is_late);
         let InstanceName { service, id } = name;
         Instance { service, id, state, maintenance, record }
+    }
+}
+
+impl State {
+    pub(crate) fn of(health: Health, is_in_maintenance: bool, is_late: bool) -> State {
+        match health {
+            _ if is_late => State::Late,
+            _ if is_in_maintenance => State::Maintenance,
+            Health::Critical => State::Critical,
+            Health::Healthy => State::Healthy,
+        }
     }
 }
 
@@ -173,11 +179,16 @@ pub(super) fn cut(output: &str) -> String {
 
 /// Like [`cut`], but keeps white space.
 pub(super) fn shorten(output: &str) -> String {
+    shorten_to(output, OUTPUT_BYTES_MAX)
+}
+
+/// A text that was cut ends with an ellipsis, even if that alone exceeds the limit.
+pub(super) fn shorten_to(output: &str, bytes_max: usize) -> String {
     const MARK: &str = "…";
-    if output.len() <= OUTPUT_BYTES_MAX {
+    if output.len() <= bytes_max {
         return output.to_owned();
     }
-    let mut ends = (0..=OUTPUT_BYTES_MAX - MARK.len()).rev();
+    let mut ends = (0..=bytes_max.saturating_sub(MARK.len())).rev();
     let end = ends.find(|end| output.is_char_boundary(*end)).unwrap_or(0);
     format!("{}{MARK}", &output[..end])
 }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::instance::{Health, Record, cut, shorten};
+use super::instance::{Health, Record, cut, shorten, shorten_to};
 
 const MARK: &str = "[warning]";
 
@@ -30,6 +30,10 @@ pub(crate) struct Outcome {
 impl Outcome {
     pub(crate) fn new(level: Level, output: &str) -> Outcome {
         Outcome { level, output: cut(output) }
+    }
+
+    pub(crate) fn cut_to(self, bytes_max: u16) -> Outcome {
+        Outcome { output: shorten_to(&self.output, bytes_max.into()), ..self }
     }
 
     /// Reads the argument of [`Registration::report`](super::Registration::report).

@@ -3,7 +3,7 @@
 mod command;
 mod grpc;
 mod http;
-mod reach;
+mod redirect;
 #[cfg(test)]
 pub(super) mod script;
 
@@ -12,10 +12,10 @@ use std::{ffi::OsString, net::SocketAddr, sync::Arc};
 use tenure_client::Tls;
 use tokio::net::{TcpStream, lookup_host};
 
-pub(crate) use self::reach::Reach;
 use super::{
     outcome::{Level, Outcome},
-    spec::{Action, CheckError, CheckSpec, Destination, HttpRequest, Server},
+    reach::Reach,
+    spec::{Action, CheckError, CheckSpec, Destination, HttpRequest, Redirects, Server},
 };
 
 /// What all checks of an instance have in common.
@@ -33,6 +33,7 @@ pub(super) struct ProbeOptions {
     tls: Tls,
     /// Set if the author of the check is not trusted. Then the output also contains no text of the response.
     reach: Option<Arc<Reach>>,
+    like_consul: bool,
 }
 
 /// A check with its complete target.
@@ -56,6 +57,7 @@ pub(super) enum Probe {
     Command {
         supervisor: Vec<OsString>,
         command: String,
+        like_consul: bool,
     },
     #[cfg(test)]
     Scripted(script::Script),
@@ -65,7 +67,8 @@ impl Probe {
     /// `None` for reports, which need no probe.
     pub(super) fn new(spec: CheckSpec, defaults: &Defaults) -> Result<Option<Probe>, CheckError> {
         let tls = spec.tls.unwrap_or_else(|| defaults.tls.clone());
-        let options = Box::new(ProbeOptions { tls, reach: defaults.reach.cloned() });
+        let like_consul = spec.schedule.like_consul;
+        let options = Box::new(ProbeOptions { tls, reach: defaults.reach.cloned(), like_consul });
         let server = |destination: &Destination| destination.server(defaults.address, defaults.port);
         Ok(Some(match spec.action {
             Action::Http(to, request) => {
@@ -73,29 +76,44 @@ impl Probe {
             }
             Action::Tcp(to) => Probe::Tcp { server: server(&to)?, options },
             Action::Grpc(to) => Probe::Grpc { server: server(&to)?, options, service: to.path },
-            Action::Command(command) => Probe::Command { supervisor: defaults.supervisor.to_vec(), command },
+            Action::Command(command) => {
+                Probe::Command { supervisor: defaults.supervisor.to_vec(), command, like_consul }
+            }
             Action::Report => return Ok(None),
         }))
     }
 
     pub(super) async fn run(&self) -> Outcome {
+        let passing = |output: String| Outcome::new(Level::Passing, &output);
         let result = match self {
             Probe::Http { server, options, path, request } => {
                 http::check(server, options, path, request).await
             }
-            Probe::Tcp { server, options } => {
-                connect(server, options).await.map(|_| format!("{} accepts connections", server.endpoint()))
+            Probe::Tcp { server, options } => check_tcp(server, options).await.map(passing),
+            Probe::Grpc { server, options, service } => {
+                grpc::check(server, options, service).await.map(passing)
             }
-            Probe::Grpc { server, options, service } => grpc::check(server, options, service).await,
-            Probe::Command { supervisor, command } => command::run(supervisor, command).await,
+            Probe::Command { supervisor, command, like_consul } => {
+                command::run(supervisor, command, *like_consul).await
+            }
             #[cfg(test)]
-            Probe::Scripted(script) => script.run().await,
+            Probe::Scripted(script) => script.run().await.map(passing),
         };
-        match result {
-            Ok(output) => Outcome::new(Level::Passing, &output),
-            Err(output) => Outcome::new(Level::Critical, &output),
-        }
+        result.unwrap_or_else(|output| Outcome::new(Level::Critical, &output))
     }
+
+    /// Whether one timeout makes the check critical, whatever its thresholds are.
+    pub(super) fn fails_at_first_timeout(&self) -> bool {
+        matches!(self, Probe::Command { like_consul: true, .. })
+    }
+}
+
+async fn check_tcp(server: &Server, options: &ProbeOptions) -> Result<String, String> {
+    let stream = connect(server, options).await?;
+    if server.uses_tls {
+        options.tls.connect_http1(stream, &server.host).await.map_err(|error| error.to_string())?;
+    }
+    Ok(format!("{} accepts connections", server.endpoint()))
 }
 
 async fn connect(server: &Server, options: &ProbeOptions) -> Result<TcpStream, String> {

@@ -5,7 +5,7 @@
 
 mod destination;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use hyper::{
@@ -15,6 +15,7 @@ use hyper::{
 use tenure_client::Tls;
 
 pub(crate) use self::destination::{Destination, Server};
+use super::reach::Reach;
 
 /// A builder for a check; see [`Services::register_with`](super::Services::register_with). It has all options of a
 /// [`Check`](super::Check) and more, and only it gains new kinds and options. It also parses texts such as `http=/health,every=5s`.
@@ -52,6 +53,17 @@ pub(crate) struct HttpRequest {
     pub(crate) method: Method,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+    /// `None` if a redirect is a failure.
+    pub(crate) redirects: Option<Redirects>,
+}
+
+/// How an HTTP check follows redirects.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Redirects {
+    /// Where they may lead, besides the host of the check. The author of a check may be trusted, but a response never is.
+    pub(crate) reach: Arc<Reach>,
+    /// The name that all certificates must have. By default, each must have the name of its host.
+    pub(crate) server_name: Option<String>,
 }
 
 /// When a check runs, and how its results count. The setters of [`CheckSpec`] explain the fields.
@@ -60,10 +72,16 @@ pub(crate) struct Schedule {
     pub(crate) every: Duration,
     pub(crate) timeout: Duration,
     pub(crate) fail: u32,
+    /// This many failures in a row are a warning, until they reach `fail`.
+    pub(crate) warn: u32,
     pub(super) pass: u32,
     pub(crate) drop_after: Option<Duration>,
     /// The age of the report that a check continues with. It counts toward the first TTL.
     pub(crate) report_age: Duration,
+    /// It can only lower the limit that all outputs have.
+    pub(crate) output_bytes_max: u16,
+    /// Exit code 1 and HTTP status 429 are warnings. The first result and the timeout of a command count without the thresholds.
+    pub(crate) like_consul: bool,
 }
 
 /// The error for an invalid health check.
@@ -101,6 +119,11 @@ impl CheckSpec {
     /// The port must accept a connection. [`Check::tcp`](super::Check::tcp) describes the target.
     pub fn tcp(target: &str) -> Result<CheckSpec, CheckError> {
         Ok(CheckSpec::new(Action::Tcp(Destination::tcp(target)?)))
+    }
+
+    /// Like [`CheckSpec::tcp`], and a TLS handshake must succeed.
+    pub fn tcp_with_tls(target: &str) -> Result<CheckSpec, CheckError> {
+        Ok(CheckSpec::new(Action::Tcp(Destination { uses_tls: true, ..Destination::tcp(target)? })))
     }
 
     /// `grpc.health.v1` must report SERVING. [`Check::grpc`](super::Check::grpc) describes the target.
@@ -190,9 +213,12 @@ impl Schedule {
         every: Duration::from_secs(10),
         timeout: Duration::from_secs(5),
         fail: 3,
+        warn: u32::MAX,
         pass: 1,
         drop_after: None,
         report_age: Duration::ZERO,
+        output_bytes_max: u16::MAX,
+        like_consul: false,
     };
 
     pub(super) fn validate(&self) -> Result<(), CheckError> {

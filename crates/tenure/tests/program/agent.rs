@@ -4,6 +4,7 @@ mod access;
 mod checks;
 mod config;
 mod console;
+mod consul_checks;
 mod definitions;
 mod dns;
 mod failures;

@@ -1,19 +1,14 @@
-//! Consul's `/v1/agent/` and `/v1/status/` routes: they register and list the service instances of this agent, and describe the agent
-//! and the cluster's leader.
-
-use std::collections::BTreeMap;
+//! Consul's `/v1/agent/` and `/v1/status/` routes: they register and deregister the service instances of this agent, and name
+//! the cluster's leader.
 
 use hyper::{Method, StatusCode};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use super::{nodes::member, query::check_parameters, view::View};
+use super::query::check_parameters;
 use crate::{
     serve::{
         fields::Fields,
-        http::{
-            access::Need,
-            call::{BODY_BYTES_MAX, Call, Response, empty, encode, json},
-        },
+        http::call::{BODY_BYTES_MAX, Call, Response, empty, encode, json},
         instance::{self, CheckedInstance},
         local::{OwnInstance, intended_id, split_id},
         problem::{Problem, Result},
@@ -21,8 +16,8 @@ use crate::{
     services::{CheckState, CheckStatus, Instance, Record},
 };
 
-/// Every agent keeps all instances in memory.
-pub(super) const REGISTRATION_BYTES_MAX: usize = 64 * 1024;
+/// Consul advises this limit for an entry of its log. Every agent keeps all instances in memory.
+pub(super) const REGISTRATION_BYTES_MAX: usize = 512 * 1024;
 
 const USE_FULL_NAME: &str =
     "use ID@NODE for an instance of another agent, and SERVICE/ID for one without an agent";
@@ -30,36 +25,11 @@ const USE_FULL_NAME: &str =
 /// How many IDs of one request are remembered. Each is a write to the disk.
 const REFUSED_IDS_MAX: usize = 64;
 
-/// Some clients require fields that mean nothing here.
-pub(in crate::serve) async fn itself(call: Call) -> Result<Response> {
-    let node = &call.agent.local.node;
-    let datacenter = &call.agent.settings.datacenter;
-    let version = env!("CARGO_PKG_VERSION");
-    Ok(json(&json!({
-        "Config": {"Datacenter": datacenter, "NodeName": node.name, "NodeID": "", "Revision": "", "Server": false, "Version": version},
-        "DebugConfig": {},
-        "Member": member(&node.name, &node.address, true, version, datacenter),
-        "Meta": {},
-        "Stats": {"build": {"version": version}},
-    })))
-}
-
 pub(in crate::serve) async fn leader(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     // The reason would name the endpoints, and the caller needs no token.
     let unknown = |_| Problem::unavailable("No cluster leader; the agent's log says why");
     Ok(json(&call.agent.leader_poll.leader().await.map_err(unknown)?))
-}
-
-pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
-    check_parameters(&call)?;
-    let instances: Vec<_> = call.agent.local.instances(None).map(|(instance, _)| instance).collect();
-    let services = instances.iter().map(|instance| view(&call).service(instance));
-    Ok(json(&services.map(|service| (service.id.clone(), service)).collect::<BTreeMap<_, _>>()))
-}
-
-pub(super) fn view(call: &Call) -> View<'_> {
-    View { datacenter: &call.agent.settings.datacenter, has_details: call.caller.may(Need::Find) }
 }
 
 pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
@@ -69,7 +39,7 @@ pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
     match accept(&call, &object).await {
         Ok(Some(Instance { service, id: stored_id, record, .. })) => {
             let is_same =
-                |CheckedInstance { instance: Instance { record: found, .. }, states }: &CheckedInstance| {
+                |CheckedInstance { instance: Instance { record: found, .. }, states, .. }: &CheckedInstance| {
                     let has_checks =
                         |(_, own): (_, Vec<_>)| own.iter().map(brief).eq(states.iter().map(brief));
                     *found == Record { health: found.health, output: found.output.clone(), ..record.clone() }
@@ -103,7 +73,7 @@ pub(in crate::serve) async fn note_misdirected(mut call: Call) -> Result<Respons
 }
 
 /// Remembers the IDs of a refused registration, also if it has the format of a service file or of Consul's catalog.
-async fn remember(call: &Call, object: Map<String, Value>) {
+pub(super) async fn remember(call: &Call, object: Map<String, Value>) {
     let outer = intended_id(&object);
     let mut fields = Fields::new(object);
     let inner = ["Service", "Services"].into_iter().flat_map(|name| fields.items(name));
@@ -137,14 +107,15 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     let id = &call.path[0];
     let (service, id) = match agent.local.deregister(id).await? {
         Some(OwnInstance { service, id }) => (service, id),
+        None if agent.settings.like_consul => return Err(unknown_service(id)),
         // The caller means its own instance, and not the one with the same ID on another machine.
         None if agent.local.remembers(id).await? => {
             return Err(Problem::not_found(format!("{}; {USE_FULL_NAME}", unknown_service(id))));
         }
         None => {
             let found = find_elsewhere(&call, id).await?;
-            // A repeated request must not remove an instance that has this ID later, or that is the last one to have it.
-            if !found.iter().any(|one| is_full_name(one, id)) {
+            // An ambiguous ID is refused. A retry must not remove the last instance that has it.
+            if found.len() > 1 && !found.iter().any(|one| is_full_name(one, id)) {
                 agent.local.remember(id).await;
             }
             let (service, id) = only(id, found)?;

@@ -22,8 +22,8 @@ use crate::serve::{
 /// Consul's limit for a value, and for the body of a transaction.
 pub(super) const BODY_BYTES_MAX: usize = 512 << 10;
 
-/// A transaction sends each key several times, and must fit into a request to the cluster.
-const KEY_BYTES_MAX: usize = 2048;
+/// Consul has no limit. With percent-encoding, a key of this size still fits into the head of a request.
+const KEY_BYTES_MAX: usize = 16 << 10;
 
 /// Larger results are encoded on another thread, so that they delay no renewal.
 const INLINE_BYTES_MAX: usize = 1 << 20;

@@ -14,7 +14,7 @@ use crate::serve::problem::{Problem, Result};
 /// The agent has a list in memory several times: as records, as entries and as JSON.
 const LIST_BYTES_MAX: usize = 128 << 20;
 
-/// The trees of a transaction are planned on the thread that renews leases. Its 64 other operations could return as much.
+/// The trees of a transaction are planned on the thread that renews leases.
 const TREES_BYTES_MAX: usize = 32 << 20;
 
 /// A list with a separator skips the rest of a folder after this many records.

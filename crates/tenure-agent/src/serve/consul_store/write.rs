@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::{
     Store,
-    batches::{BatchingClient, all_records, grouped, revision, txn},
+    batches::{BatchingClient, all_records, conditional, grouped, is_failed_guard, revision, txn},
     delays::Delay,
     entry::{Entry, Meta},
     keys::{self, HOLDER, META, SESSIONS},
@@ -114,8 +114,10 @@ impl Store {
         read_at: i64,
     ) -> Result<Option<Vec<Entry>>> {
         // No write depends on the content of a tree, so trees are read at the revision of the writes.
-        let txn = txn(grouped([tree_reads(operations), writes(plan)].concat()));
-        let txn = conditions(operations, snapshot, read_at).into_iter().fold(txn, Txn::when);
+        let txn = conditional(
+            &conditions(operations, snapshot, read_at),
+            [tree_reads(operations), writes(plan)].concat(),
+        );
         match self.write(txn, operations).await {
             Ok(response) if response.succeeded => {
                 let written_at = self.watches.note(revision(&response));
@@ -140,7 +142,12 @@ impl Store {
     async fn write(&self, txn: Txn, operations: &[Operation]) -> Result<TxnResponse> {
         match batched_key(operations) {
             Some(key) => self.client_for(operations).writes.write(txn, key).await,
-            None => Ok(self.client_for(operations).client.txn(txn).await?),
+            None => match self.client_for(operations).client.txn(txn).await {
+                Err(error) if is_failed_guard(&error) => {
+                    Ok(TxnResponse { succeeded: false, ..TxnResponse::default() })
+                }
+                response => Ok(response?),
+            },
         }
     }
 

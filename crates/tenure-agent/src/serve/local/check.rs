@@ -10,21 +10,16 @@ use serde_json::{Map, Value, value::RawValue};
 
 use super::{
     node::Node,
-    source::{Added, Origin, raw},
+    rules::{INTERVAL_MIN, RAISED_INTERVAL, Rules, TIMEOUT},
+    source::{Added, Origin, raw, without_tokens},
 };
 use crate::{
     serve::{
         fields::{Fields, is_empty},
         problem::{Problem, Result},
     },
-    services::{Action, CheckError, CheckSpec, CheckState, HttpRequest, Level, Reach, Record},
+    services::{Action, CheckError, CheckSpec, CheckState, HttpRequest, Level, Reach, Record, Redirects},
 };
-
-/// The shortest interval and TTL. More frequent checks would load the agent and the service.
-const INTERVAL_MIN: Duration = Duration::from_millis(100);
-
-/// The default timeout of a check. Consul has the same one, but 30 s for commands.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The ID of the check that stands for the maintenance of the node.
 pub(in crate::serve) const NODE_MAINTENANCE: &str = "_node_maintenance";
@@ -35,7 +30,7 @@ pub(in crate::serve) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
 const KINDS: &str = "needs exactly one of HTTP, TCP, GRPC and TTL";
 
 /// Every agent keeps these in memory. A longer ID of a separate check is refused, and the texts are cut.
-const ID_BYTES_MAX: usize = 1024;
+pub(in crate::serve) const ID_BYTES_MAX: usize = 1024;
 const NAME_CHARS_MAX: usize = 256;
 const NOTES_CHARS_MAX: usize = 1024;
 
@@ -63,7 +58,7 @@ pub(super) struct Defined {
     pub(super) spec: CheckSpec,
     /// The field `Status`.
     pub(super) first_level: Option<Level>,
-    /// Set if it may not connect to its target now, or has a setting that is not supported. That stops only a new check.
+    /// Set if it may not connect to its target now. That stops only a new check.
     pub(super) refusal: Option<Problem>,
     /// The settings that have no effect. Older agents have accepted them, so they cause only a warning.
     pub(super) ignored: Vec<Problem>,
@@ -86,8 +81,13 @@ impl Defined {
             && (&self.spec.action, self.spec.schedule) == (&other.spec.action, other.spec.schedule)
     }
 
-    pub(super) fn into_added(self) -> Added {
-        Added { id: self.id, origin: self.origin, check: self.json }
+    /// Whether it is a trusted check that now connects to another target, because it uses the address or the port of its instance.
+    pub(super) fn is_diverted_from(&self, old: &Defined) -> bool {
+        self.origin == Origin::File && self.id == old.id && self.connection != old.connection
+    }
+
+    pub(super) fn to_added(&self) -> Added {
+        Added { id: self.id.clone(), origin: self.origin, check: self.json.clone() }
     }
 
     /// How it is listed, apart from its result. `default_id` is left out. It is `None` for the node, whose checks have no defaults.
@@ -113,7 +113,7 @@ impl Defined {
 
 /// Takes a check from outside of a registration. Also returns the ID of its instance, unless it belongs to the node.
 pub(super) fn separate(object: Map<String, Value>, origin: Origin) -> Result<(Option<String>, Added)> {
-    let check = raw(&object);
+    let check = without_tokens(&object);
     let mut fields = Fields::new(object);
     let id = fields.text("ID")?.or(fields.text("CheckID")?).or(fields.text("Name")?);
     let id = id.ok_or_else(|| fields.invalid("Name", "is missing"))?;
@@ -138,41 +138,49 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
     let mut refusal = None;
     let mut ignored = Vec::new();
     let mut connection = Connection::default();
-    let spec: CheckSpec = match value {
+    let rules = &owner.node.rules;
+    let mut follows_redirects = rules.like_consul;
+    let mut spec: CheckSpec = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
         value => {
             let mut fields = outer.inner(name, value)?;
-            let spec = spec(&mut fields, invalid)?;
+            let mut spec = spec(&mut fields, rules, invalid)?;
             id = fields.text("CheckID")?.or(fields.text("ID")?);
             title = description(&mut fields, "Name");
             notes = description(&mut fields, "Notes");
-            first_level = fields.level("Status")?;
-            let warn_after = fields.take("FailuresBeforeWarning").and_then(|count| count.as_u64());
-            if warn_after.is_some_and(|count| (1..spec.schedule.fail.into()).contains(&count)) {
-                refusal = Some(fields.invalid("FailuresBeforeWarning", "is not supported; leave it out"));
-            }
-            fields.refuse_acls_and_namespaces()?;
+            first_level =
+                fields.level("Status")?.filter(|level| rules.like_consul || *level != Level::Warning);
+            fields.refuse_namespaces()?;
             connection.server_name = fields.text("TLSServerName")?;
             let request = http_request(&mut fields)?;
             connection.skips_verification = fields.or_default("TLSSkipVerify")?;
             if connection.skips_verification {
                 tls = tls.without_verification();
             }
-            ignored = ignored_settings(&mut fields, &spec);
+            if rules.like_consul {
+                follows_redirects = !fields.or_default::<bool>("DisableRedirects")?;
+                spec.schedule.output_bytes_max =
+                    optional_limit(&mut fields, "OutputMaxSize").unwrap_or(u16::MAX);
+            } else {
+                ignored = ignored_settings(&mut fields, &spec);
+            }
             // The caller knows the instance.
             fields.take("ServiceID");
             fields.finish()?;
             spec.request(|default| *default = request)
         }
     };
+    apply_rules(&mut spec, rules);
+    if follows_redirects {
+        let redirects =
+            Redirects { reach: Arc::clone(&owner.node.reach), server_name: connection.server_name.clone() };
+        spec = spec.request(|request| request.redirects = Some(redirects));
+    }
     match &spec.action {
         Action::Command(_) if owner.origin == Origin::Http => {
             return Err(invalid(
                 "commands never run from a request; declare the service with the agent's --services".into(),
             ));
-        }
-        _ if spec.schedule.every < INTERVAL_MIN => {
-            return Err(invalid(format!("the interval must be at least {INTERVAL_MIN:?}")));
         }
         Action::Http(to, _) | Action::Tcp(to) | Action::Grpc(to) => {
             let server = to.server(&owner.record.address, owner.record.port);
@@ -180,7 +188,7 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
             connection.endpoint = server.endpoint();
             let host = server.host;
             let reach = owner.origin.reach(owner.node).zip(host.parse().ok());
-            refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid).or(refusal);
+            refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid);
             tls = tls.server_name(connection.server_name.clone().unwrap_or(host));
         }
         Action::Command(_) | Action::Report => {}
@@ -191,13 +199,29 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
     Ok(Defined { id, origin, json, name: title, notes, spec, first_level, refusal, ignored, connection })
 }
 
+/// As in Consul, times that are too short are raised, and not refused.
+fn apply_rules(spec: &mut CheckSpec, rules: &Rules) {
+    let schedule = &mut spec.schedule;
+    schedule.like_consul = rules.like_consul;
+    schedule.drop_after = schedule.drop_after.map(|time| time.max(rules.drop_after_min));
+    if schedule.every < rules.interval_min {
+        schedule.every = RAISED_INTERVAL;
+    }
+}
+
+/// `None` unless it is a positive number that fits. Saved registrations can have any value, because older agents ignored these fields.
+fn optional_limit<T: TryFrom<u64>>(fields: &mut Fields, name: &str) -> Option<T> {
+    fields.take(name)?.as_u64().filter(|limit| *limit > 0)?.try_into().ok()
+}
+
 fn ignored_settings(fields: &mut Fields, spec: &CheckSpec) -> Vec<Problem> {
     let mut ignored = Vec::new();
     if fields.take("OutputMaxSize").is_some_and(|size| !is_empty(&size) && size != 4096) {
-        ignored.push(fields.invalid("OutputMaxSize", "is not supported; the output is cut to 4 KiB"));
+        ignored.push(fields.invalid("OutputMaxSize", "needs --like-consul; the output is cut to 4 KiB"));
     }
     if fields.take("DisableRedirects") == Some(false.into()) && matches!(spec.action, Action::Http(..)) {
-        ignored.push(fields.invalid("DisableRedirects", "false is not supported; a redirect is a failure"));
+        ignored
+            .push(fields.invalid("DisableRedirects", "false needs --like-consul; a redirect is a failure"));
     }
     ignored
 }
@@ -211,17 +235,19 @@ fn description(fields: &mut Fields, name: &str) -> String {
     }
 }
 
-fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<CheckSpec> {
-    let unsupported =
-        ["UDP", "H2PING", "AliasNode", "AliasService", "DockerContainerID", "OSService", "TCPUseTLS"];
+fn spec(fields: &mut Fields, rules: &Rules, invalid: impl Fn(String) -> Problem) -> Result<CheckSpec> {
+    let unsupported = ["UDP", "H2PING", "AliasNode", "AliasService", "DockerContainerID", "OSService"];
     if let Some(name) = unsupported.into_iter().find(|name| fields.is_set(name)) {
         return Err(fields.invalid(name, format!("is not supported; a check {KINDS}")));
     }
+    // It has no effect on other kinds.
+    fields.take("H2PingUseTLS");
     let mut kinds = Vec::new();
     type Parse = fn(&str) -> Result<CheckSpec, CheckError>;
     let grpc: Parse =
         if fields.or_default("GRPCUseTLS")? { CheckSpec::grpc_with_tls } else { CheckSpec::grpc };
-    for (name, parse) in [("HTTP", CheckSpec::http as Parse), ("TCP", CheckSpec::tcp), ("GRPC", grpc)] {
+    let tcp: Parse = if fields.or_default("TCPUseTLS")? { CheckSpec::tcp_with_tls } else { CheckSpec::tcp };
+    for (name, parse) in [("HTTP", CheckSpec::http as Parse), ("TCP", tcp), ("GRPC", grpc)] {
         let parsed = fields.text(name)?.map(|target| parse(&target)).transpose();
         kinds.extend(parsed.map_err(|error| fields.invalid(name, error))?);
     }
@@ -237,19 +263,20 @@ fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Chec
     }
     kinds.extend(script.map(CheckSpec::command));
     let mut duration = |name| duration(fields, name);
-    kinds.extend(duration("TTL")?.map(CheckSpec::reports));
+    kinds.extend(duration("TTL")?.map(|ttl| CheckSpec::reports(ttl.max(INTERVAL_MIN))));
     let interval = duration("Interval")?;
     let timeout = duration("Timeout")?;
     let drop_after = duration("DeregisterCriticalServiceAfter")?;
     let Ok([mut spec]) = <[CheckSpec; 1]>::try_from(kinds) else { return Err(invalid(KINDS.to_owned())) };
+    spec.schedule.warn = optional_limit(fields, "FailuresBeforeWarning").unwrap_or(u32::MAX);
     let fail = fields.or_default::<u32>("FailuresBeforeCritical")?.max(1);
     let pass = fields.or_default::<u32>("SuccessBeforePassing")?.max(1);
     if !spec.waits_for_reports() {
         let every =
             interval.ok_or_else(|| fields.invalid("Interval", "is missing; use a duration such as 10s"))?;
-        spec = spec.every(every).timeout(timeout.unwrap_or(TIMEOUT)).fail(fail).pass(pass);
-    } else if spec.schedule.timeout < INTERVAL_MIN {
-        return Err(fields.invalid("TTL", format!("must be at least {INTERVAL_MIN:?}")));
+        let default_timeout =
+            if matches!(spec.action, Action::Command(_)) { rules.command_timeout } else { TIMEOUT };
+        spec = spec.every(every).timeout(timeout.unwrap_or(default_timeout)).fail(fail).pass(pass);
     }
     spec.schedule.drop_after = drop_after;
     Ok(spec)
@@ -272,6 +299,7 @@ fn http_request(fields: &mut Fields) -> Result<HttpRequest> {
         method: method.ok_or_else(|| fields.invalid("Method", "use a method such as GET or POST"))?,
         headers: headers(fields.or_default("Header")?).map_err(|error| fields.invalid("Header", error))?,
         body: fields.or_default::<String>("Body")?.into(),
+        redirects: None,
     })
 }
 

@@ -2,17 +2,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
     time::Duration,
 };
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use super::{
     check::{self, Defined, NODE_MAINTENANCE, Owner},
-    node::Node,
+    node::{Node, instance_key, stored_id},
+    record::{RecordContext, read_record},
     source::{Added, Origin, Source},
 };
 use crate::{
@@ -21,19 +20,16 @@ use crate::{
         problem::{Problem, Result},
     },
     services::{
-        CheckState, CheckStatus, Health, Instance, Level, Outcome, Prepared, Record, Service, Services,
-        State, check_name,
+        CheckState, CheckStatus, Instance, Level, Outcome, Prepared, Record, Service, Services, State,
+        check_name,
     },
 };
-
-/// The entry of an instance's metadata that contains its [`Details`]. Consul reserves this prefix too.
-pub(in crate::serve) const DETAILS: &str = "consul-details";
 
 /// The key of the node, which no instance can have.
 pub(super) const NODE: &str = "";
 
-/// The most checks of one instance, and of the node. Each is a task with its own connections.
-const CHECKS_MAX: usize = 16;
+/// The most checks of one instance, and of the node. Consul has no limit, but here they all are stored in one value.
+pub(in crate::serve) const CHECKS_MAX: usize = 256;
 
 pub(super) struct Definition {
     /// See [`Node::key`].
@@ -58,39 +54,15 @@ pub(super) struct Earlier {
     pub(super) reported_at: Option<Instant>,
 }
 
-/// What Consul knows about an instance, and Tenure does not.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(in crate::serve) struct Details {
-    /// Set if the ID in the cluster differs from it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::serve) id: Option<String>,
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(in crate::serve) addresses: BTreeMap<String, TaggedAddress>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::serve) weights: Option<Weights>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(in crate::serve) struct TaggedAddress {
-    pub(in crate::serve) address: String,
-    port: u16,
-}
-
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(in crate::serve) struct Weights {
-    pub(in crate::serve) passing: u16,
-    pub(in crate::serve) warning: u16,
-}
-
 impl Earlier {
     /// What a check starts with: the result of an earlier check with the same ID, or else its `Status`.
     pub(super) fn of(check: &Defined, progress: &Progress) -> Earlier {
         progress.get(&check.id).filter(|earlier| earlier.outcome.is_some()).cloned().unwrap_or_else(|| {
             Earlier {
-                outcome: (check.first_level == Some(Level::Passing))
-                    .then(|| Outcome::new(Level::Passing, "")),
+                outcome: check
+                    .first_level
+                    .filter(|level| *level != Level::Critical)
+                    .map(|level| Outcome::new(level, "")),
                 reported_at: Some(Instant::now()),
             }
         })
@@ -105,16 +77,19 @@ impl Definition {
         let (name, id, key) = if is_node {
             ("node".to_owned(), NODE.to_owned(), NODE.to_owned())
         } else {
-            names(&mut fields, node)?
+            names(&mut fields, "Name", &node.name)?
         };
-        let record = record(&mut fields, source.origin, node, (id != key).then_some(&id))?;
+        let context = RecordContext {
+            node_address: &node.address,
+            id: (id != key).then_some(&id),
+            is_from_file: source.origin == Origin::File,
+            like_consul: node.rules.like_consul,
+        };
+        let record = read_record(&mut fields, context)?;
         let checks =
             checks(&mut fields, &source, &id, Owner { origin: source.origin, node, record: &record })?;
         let refusal = connect(&mut fields)?;
-        fields.refuse_acls_and_namespaces()?;
-        // These matter only for writes to Consul's catalog, and for its proxies.
-        fields.take("EnableTagOverride");
-        fields.take("Locality");
+        fields.refuse_namespaces()?;
         fields.finish()?;
         let instance = Instance {
             service: name,
@@ -132,7 +107,19 @@ impl Definition {
         self.refusal.clone().or_else(|| self.checks.iter().find_map(|check| check.refusal.clone()))
     }
 
-    /// Adds the checks of its predecessor, except those that it has itself.
+    /// Adds the checks of its predecessor. A request must not choose where a check from a file connects: it may reach any host.
+    pub(super) fn keep_checks_of(self, old: &Definition, node: &Node) -> Result<Definition> {
+        let new = self.keep(old.checks.iter().map(Defined::to_added), node)?;
+        let is_diverted = |check: &&Defined| old.checks.iter().any(|old| check.is_diverted_from(old));
+        match new.checks.iter().find(is_diverted).filter(|_| new.source.origin == Origin::Http) {
+            Some(Defined { id, .. }) => Err(Problem::conflict(format!(
+                "the check {id:?} is declared in a file, and uses the instance's address or port; keep both, or add ?replace-existing-checks"
+            ))),
+            None => Ok(new),
+        }
+    }
+
+    /// Adds these checks, except those that it has itself.
     pub(super) fn keep(mut self, earlier: impl Iterator<Item = Added>, node: &Node) -> Result<Definition> {
         let kept: Vec<_> = earlier.filter(|old| self.checks.iter().all(|new| new.id != old.id)).collect();
         if kept.is_empty() {
@@ -156,6 +143,7 @@ impl Definition {
             status: CheckStatus::Critical,
             output: Box::default(),
             is_of_node: true,
+            definition: None,
         });
         self.checks
             .iter()
@@ -209,18 +197,22 @@ pub(in crate::serve) fn intended_id(object: &Map<String, Value>) -> Option<Strin
 }
 
 /// The name of the service, the ID, and its key.
-fn names(fields: &mut Fields, node: &Node) -> Result<(String, String, String)> {
-    let name: String = fields.required("Name")?;
-    check_name(&name).map_err(|error| fields.invalid("Name", error.why()))?;
+pub(in crate::serve) fn names(
+    fields: &mut Fields,
+    name_field: &str,
+    node: &str,
+) -> Result<(String, String, String)> {
+    let name: String = fields.required(name_field)?;
+    check_name(&name).map_err(|error| fields.invalid(name_field, error.why()))?;
     let id = fields.text("ID")?.unwrap_or_else(|| name.clone());
-    let key = node.key(&id);
-    check_name(&node.stored_id(&key))
-        .map_err(|error| fields.invalid("ID", format!("together with @{}, it {}", node.name, error.why())))?;
+    let key = instance_key(&id, node);
+    check_name(&stored_id(&key, node))
+        .map_err(|error| fields.invalid("ID", format!("together with @{node}, it {}", error.why())))?;
     Ok((name, id, key))
 }
 
 /// Refuses Consul Connect. A sidecar with default settings is returned as a refusal, because older agents have accepted it.
-fn connect(fields: &mut Fields) -> Result<Option<Problem>> {
+pub(in crate::serve) fn connect(fields: &mut Fields) -> Result<Option<Problem>> {
     const WHY: &str = "Consul Connect is not supported";
     let connect = fields.peek("Connect").and_then(Value::as_object).cloned().unwrap_or_default();
     let has_sidecar = Fields::new(connect).take("SidecarService").is_some_and(|sidecar| sidecar.is_object());
@@ -232,67 +224,6 @@ fn connect(fields: &mut Fields) -> Result<Option<Problem>> {
         Some(name) => Err(sidecar.unwrap_or_else(|| fields.invalid(name, WHY))),
         None => Ok(sidecar),
     }
-}
-
-/// `id` is set if the key differs from it.
-fn record(fields: &mut Fields, origin: Origin, node: &Node, id: Option<&String>) -> Result<Record> {
-    let address = fields.text("Address")?.unwrap_or_else(|| node.address.clone());
-    check_address(&address).map_err(|why| fields.invalid("Address", why))?;
-    let port =
-        fields.optional("Port").map_err(|_| fields.invalid("Port", "must be a number from 0 to 65535"))?;
-    // As in Consul, `null` is an empty text in metadata and tags.
-    let meta: BTreeMap<String, Option<String>> = fields.or_default("Meta")?;
-    let mut meta: BTreeMap<_, _> =
-        meta.into_iter().map(|(key, text)| (key, text.unwrap_or_default())).collect();
-    let tags: Vec<Option<String>> = fields.or_default("Tags")?;
-    if meta.contains_key(DETAILS) {
-        return Err(fields.invalid("Meta", format!("the key {DETAILS} is reserved")));
-    }
-    let details = Details { id: id.cloned(), ..details(fields, origin)? };
-    if id.is_some() || !details.addresses.is_empty() || details.weights.is_some() {
-        meta.insert(DETAILS.to_owned(), serde_json::to_string(&details).expect("all keys are texts"));
-    }
-    let port = port.filter(|port| *port != 0);
-    let tags = tags.into_iter().map(Option::unwrap_or_default).collect();
-    Ok(Record { address, port, tags, meta, health: Health::Critical, output: String::new() })
-}
-
-fn check_address(address: &str) -> Result<(), &'static str> {
-    let is_foreign = |one: char| one.is_whitespace() || one.is_control() || ":/[]".contains(one);
-    match address.trim_matches(['[', ']']).parse::<IpAddr>() {
-        Ok(address) if address.is_unspecified() => {
-            Err("clients cannot connect to it; leave it out to use the agent's address")
-        }
-        Err(_) if address.len() > 255 || address.contains(is_foreign) => {
-            Err("must be a host name or an IP address, without a port")
-        }
-        _ => Ok(()),
-    }
-}
-
-fn details(fields: &mut Fields, origin: Origin) -> Result<Details> {
-    let mut details = Details::default();
-    for (tag, value) in fields.or_default::<Map<String, Value>>("TaggedAddresses")? {
-        let mut inner = fields.inner(&format!("TaggedAddresses.{}", tag.escape_debug()), value)?;
-        let address =
-            TaggedAddress { address: inner.or_default("Address")?, port: inner.or_default("Port")? };
-        details.addresses.insert(tag, address);
-        inner.finish()?;
-    }
-    let mut weights = fields.take("Weights");
-    // In Consul, only files have these defaults.
-    if let (Origin::File, Some(Value::Object(weights))) = (origin, &mut weights) {
-        let given = Fields::new(weights.clone());
-        let missing = ["Passing", "Warning"].into_iter().filter(|name| given.peek(name).is_none());
-        weights.extend(missing.map(|name| (name.to_owned(), 1.into())));
-    }
-    if let Some(value) = weights.filter(|value| !is_empty(value)) {
-        let mut inner = fields.inner("Weights", value)?;
-        details.weights =
-            Some(Weights { passing: inner.required("Passing")?, warning: inner.or_default("Warning")? });
-        inner.finish()?;
-    }
-    Ok(details)
 }
 
 /// The checks of the registration that remain, and then the added ones.

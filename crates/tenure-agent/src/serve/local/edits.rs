@@ -36,19 +36,19 @@ impl Local {
         let (Definition { mut source, checks, .. }, mut progress) =
             self.editable(&key).ok_or_else(unknown)?;
         match checks.iter().find(|check| check.id == id).map(|check| check.origin) {
-            Some(Origin::File) => {
+            Some(Origin::File) if !self.node.rules.allows_redefinition => {
                 return Err(Problem::conflict(format!(
                     "field ID: {id:?} is declared in a file of the agent"
                 )));
             }
-            Some(Origin::Http) => source.remove(&id),
+            Some(_) => source.remove(&id),
             None => {}
         }
         source.add([added]);
         let definition = Definition::read(source, &self.node)?;
         let new = definition.checks.last().expect("one was added");
         new.refusal.clone().map_or(Ok(()), Err)?;
-        if new.first_level == Some(Level::Critical) {
+        if new.first_level == Some(Level::Critical) && !self.node.rules.like_consul {
             // The program may have restarted, and the last report is that of its predecessor.
             progress.remove(&id);
         }
@@ -106,7 +106,7 @@ impl Local {
             (entry.checks[index].reported_at, entry.has_unsaved_reports) = (Some(Instant::now()), true);
             let handle = &entry.running().ok_or_else(unknown)?.handle;
             let before = handle.outcomes.now().swap_remove(index);
-            handle.report(index, Outcome::new(level, output));
+            handle.report(index, Outcome::new(level, output).cut_to(entry.checks[index].output_bytes_max));
             (index, (before.is_none_or(|before| before.level != level)).then(|| handle.outcomes.clone()))
         };
         // The service may not report again for a long time, so a change is saved before the response.

@@ -9,6 +9,7 @@ use std::{
 
 use serde_json::{Map, Value};
 
+use super::rules::Rules;
 use crate::{
     config::files::FileFormat,
     serve::{
@@ -19,6 +20,7 @@ use crate::{
 
 type Object = Map<String, Value>;
 
+#[derive(Default)]
 pub(super) struct Declared {
     pub(super) services: Vec<Object>,
     /// The checks outside of services.
@@ -28,11 +30,11 @@ pub(super) struct Declared {
 }
 
 /// Each file with its content. The error is a sentence for the user.
-pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<(PathBuf, Declared)>, String> {
+pub(super) fn read(paths: &[PathBuf], rules: &Rules) -> Result<Vec<(PathBuf, Declared)>, String> {
     let mut found = Vec::new();
     for path in paths {
         for file in files(path).map_err(|error| format!("cannot read {}: {error}", path.display()))? {
-            let declared = read_file(&file).map_err(|why| format!("{}: {why}", file.display()))?;
+            let declared = read_file(&file, rules).map_err(|why| format!("{}: {why}", file.display()))?;
             found.push((file, declared));
         }
     }
@@ -60,15 +62,19 @@ fn is_hcl(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "hcl")
 }
 
-fn read_file(file: &Path) -> Result<Declared, String> {
+fn read_file(file: &Path, rules: &Rules) -> Result<Declared, String> {
     let bytes = fs::read(file).map_err(|error| error.to_string())?;
+    let is_json = format(file) == Some(FileFormat::Json);
+    if rules.like_consul && is_json && bytes.trim_ascii().is_empty() {
+        return Ok(Declared::default());
+    }
     let document = match format(file) {
         Some(format) => format.read(&bytes).map_err(|error| error.to_string())?,
         None if is_hcl(file) => hcl::read(&tenure_text::decode(&bytes)?)?,
         None => return Err("the format must be JSON, HCL, YAML or TOML, with that extension".to_owned()),
     };
     // An editor or a failed script may have truncated it. Consul's users have empty files in HCL, and `{}` in JSON.
-    let may_be_empty = is_hcl(file) || (format(file) == Some(FileFormat::Json) && bytes.contains(&b'{'));
+    let may_be_empty = is_hcl(file) || (is_json && bytes.contains(&b'{'));
     if document.is_empty() && !may_be_empty {
         return Err(
             "it is empty; to declare no services, delete it or give `services` an empty list".to_owned()

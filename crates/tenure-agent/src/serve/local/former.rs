@@ -1,4 +1,4 @@
-//! Remembers the instance IDs that this agent has refused or removed. A program may still deregister such an ID, and that must not
+//! Remembers the instance IDs that this agent has had or refused. A program may still deregister such an ID, and that must not
 //! remove an instance with the same ID on another machine.
 //!
 //! None is ever forgotten. Each takes 17 bytes in one of 256 files, and no memory. All functions block.

@@ -29,9 +29,12 @@ impl Local {
     }
 
     pub(super) fn read_files(&self) -> Result<Sources, StartError> {
-        let files = files::read(&self.files).map_err(StartError::Invalid)?;
+        let files = files::read(&self.files, &self.node.rules).map_err(StartError::Invalid)?;
         let mut sources = Sources::from([(NODE.to_owned(), Source::of_node())]);
-        let mut declaring_files = DeclaringFiles::default();
+        let mut declaring_files = DeclaringFiles {
+            allows_redefinition: self.node.rules.allows_redefinition,
+            claims: HashMap::new(),
+        };
         let invalid = |path: &Path, why| StartError::Invalid(format!("{}: {why}", path.display()));
         for (path, file) in &files {
             self.read_services(path, file, &mut sources, &mut declaring_files)
@@ -53,17 +56,21 @@ impl Local {
         declaring_files: &mut DeclaringFiles,
     ) -> Result<()> {
         for object in &file.services {
-            let definition = self.validate(Source::new(Origin::File, object))?;
+            let mut definition = self.validate(Source::new(Origin::File, object))?;
             match definition.refusal() {
                 Some(problem) if file.is_strict => return Err(problem),
                 Some(problem) => tracing::warn!(file = %path.display(), %problem, "a setting is ignored"),
                 None => {}
             }
-            declaring_files.claim("ID", &definition.key, path)?;
-            definition
-                .checks
-                .iter()
-                .try_for_each(|check| declaring_files.claim("check ID", &check.id, path))?;
+            let key = &definition.key;
+            declaring_files.claim("ID", key, key, path)?;
+            for check in &definition.checks {
+                declaring_files.claim("check ID", &check.id, key, path)?;
+            }
+            if let Some(earlier) = sources.remove(key) {
+                definition =
+                    definition.keep_checks_of(&Definition::read(earlier, &self.node)?, &self.node)?;
+            }
             sources.insert(definition.key, definition.source);
         }
         Ok(())
@@ -78,10 +85,13 @@ impl Local {
     ) -> Result<()> {
         for object in &file.checks {
             let (service_id, added) = check::separate(object.clone(), Origin::File)?;
-            declaring_files.claim("check ID", &added.id, path)?;
             let key = service_id.map_or(NODE.to_owned(), |id| self.node.key(&id));
+            let is_repeated = declaring_files.claim("check ID", &added.id, &key, path)?;
             let unknown = || Problem::invalid(format!("field ServiceID: no file declares the ID {key:?}"));
             let source = sources.get_mut(&key).ok_or_else(unknown)?;
+            if is_repeated {
+                source.remove(&added.id);
+            }
             source.add([added]);
             self.validate(source.clone())?.refusal().map_or(Ok(()), Err)?;
         }
@@ -102,12 +112,23 @@ impl Local {
             .collect();
         let failed = |problem: Problem| StartError::System(problem.message);
         try_join_all(gone.iter().map(|key| self.deregister(key))).await.map_err(failed)?;
+        for id in self.undeclared_checks(&sources) {
+            self.remove_check(&id).await.map_err(failed)?;
+        }
         // The node comes first, because its checks count for the instances. A check that has moved is free only in the second pass.
         let pass = || join_all(sources.iter().map(|(key, source)| self.declare_one(key, source)));
         if pass().await.iter().all(Result::is_ok) {
             return Ok(());
         }
         pass().await.into_iter().collect::<Result<()>>().map_err(failed)
+    }
+
+    /// The checks that a request has taken over with an instance from a file, if no file declares this instance any more.
+    fn undeclared_checks(&self, sources: &Sources) -> Vec<String> {
+        let table = self.table();
+        let undeclared = table.instances().filter(|(key, _)| !sources.contains_key(*key));
+        let added = undeclared.flat_map(|(_, entry)| &entry.source.edits.added);
+        added.filter(|check| check.origin == Origin::File).map(|check| check.id.clone()).collect()
     }
 
     /// What has not changed is left alone, and so is what requests have added.
@@ -131,13 +152,23 @@ impl Local {
     }
 }
 
-/// The file that declares each ID.
-#[derive(Default)]
-struct DeclaringFiles(HashMap<(&'static str, String), PathBuf>);
+/// Finds the IDs that are declared twice.
+struct DeclaringFiles {
+    allows_redefinition: bool,
+    /// For each kind of ID and ID: the key of its instance or of the node, and its file.
+    claims: HashMap<(&'static str, String), (String, PathBuf)>,
+}
 
 impl DeclaringFiles {
-    fn claim(&mut self, what: &'static str, id: &str, path: &Path) -> Result<()> {
-        let Some(other) = self.0.insert((what, id.to_owned()), path.to_owned()) else { return Ok(()) };
-        Err(Problem::invalid(format!("the {what} {id:?} is also declared in {}", other.display())))
+    /// Returns whether it replaces an earlier declaration. A check never moves to another owner, which would leave the first unchecked.
+    fn claim(&mut self, what: &'static str, id: &str, owner: &str, path: &Path) -> Result<bool> {
+        let earlier = self.claims.insert((what, id.to_owned()), (owner.to_owned(), path.to_owned()));
+        let Some((earlier_owner, other)) = earlier else { return Ok(false) };
+        let problem = Problem::invalid(format!("the {what} {id:?} is also declared in {}", other.display()));
+        if !self.allows_redefinition || earlier_owner != owner {
+            return Err(problem);
+        }
+        tracing::warn!(file = %path.display(), %problem, "the last declaration counts");
+        Ok(true)
     }
 }

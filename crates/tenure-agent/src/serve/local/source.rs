@@ -4,7 +4,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, value::RawValue};
 
-use crate::serve::problem::{Problem, Result};
+use crate::serve::{
+    fields::is_same_name,
+    problem::{Problem, Result},
+};
 
 /// Where a registration or a check comes from. Only files are trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +47,7 @@ pub(super) struct Added {
 
 impl Source {
     pub(super) fn new(origin: Origin, registration: &Map<String, Value>) -> Source {
-        Source { origin, registration: raw(registration), edits: Edits::default() }
+        Source { origin, registration: without_tokens(registration), edits: Edits::default() }
     }
 
     pub(super) fn of_node() -> Source {
@@ -77,6 +80,29 @@ impl Source {
             (origin, registration.get(), &edits.removed, added)
         }
         declared(self) == declared(other)
+    }
+}
+
+/// A registration or a check as the agent keeps it. Consul's ACL tokens are secrets that it has no use for.
+pub(super) fn without_tokens(object: &Map<String, Value>) -> Box<RawValue> {
+    let mut value = Value::Object(object.clone());
+    remove_tokens(&mut value);
+    raw(&value)
+}
+
+/// Metadata and headers can have an entry `token`, which stays.
+fn remove_tokens(value: &mut Value) {
+    match value {
+        Value::Array(checks) => checks.iter_mut().for_each(remove_tokens),
+        Value::Object(fields) => {
+            fields.retain(|name, _| !is_same_name(name, "Token"));
+            for (name, value) in fields {
+                if is_same_name(name, "Check") || is_same_name(name, "Checks") {
+                    remove_tokens(value);
+                }
+            }
+        }
+        _ => {}
     }
 }
 

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::{
     definition::{Definition, Earlier, NODE, Progress},
+    rules::Rules,
     saved::Saved,
     source::{Origin, Source},
 };
@@ -40,6 +41,7 @@ pub(super) struct Entry {
 pub(super) struct OwnCheck {
     pub(super) id: Box<str>,
     pub(super) has_ttl: bool,
+    pub(super) output_bytes_max: u16,
     /// When its TTL began, if that is known.
     pub(super) reported_at: Option<Instant>,
 }
@@ -61,7 +63,7 @@ impl Table {
         self.entries.iter().map(|(key, entry)| (&**key, &**entry)).filter(|(key, _)| *key != NODE)
     }
 
-    pub(super) fn admit(&self, new: &Definition, count_max: usize) -> Result<()> {
+    pub(super) fn admit(&self, new: &Definition, count_max: usize, rules: &Rules) -> Result<()> {
         let key = &*new.key;
         let count = self.entries.len() - usize::from(self.entries.contains_key(NODE));
         match self.entries.get(key) {
@@ -74,7 +76,10 @@ impl Table {
                     "the agent has {count_max} instances; raise its --max-instances"
                 )));
             }
-            Some(old) if (old.source.origin, new.source.origin) == (Origin::File, Origin::Http) => {
+            Some(old)
+                if !rules.allows_redefinition
+                    && (old.source.origin, new.source.origin) == (Origin::File, Origin::Http) =>
+            {
                 return Err(Problem::conflict(format!(
                     "field ID: {key:?} is declared in a file of the agent"
                 )));
@@ -102,7 +107,8 @@ impl Table {
         for check in &new.checks {
             let Earlier { outcome, reported_at } = Earlier::of(check, progress);
             let has_ttl = check.spec.waits_for_reports();
-            checks.push(OwnCheck { id: check.id.as_str().into(), has_ttl, reported_at });
+            let output_bytes_max = check.spec.schedule.output_bytes_max;
+            checks.push(OwnCheck { id: check.id.as_str().into(), has_ttl, output_bytes_max, reported_at });
             outcomes.push(outcome);
         }
         let entry = Entry {

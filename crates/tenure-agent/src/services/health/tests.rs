@@ -22,8 +22,12 @@ fn level(result: char) -> Level {
 }
 
 fn phases_after(fail: u32, pass: u32, results: &str) -> Vec<Phase> {
+    phases_with(&probed().fail(fail).pass(pass).schedule, results)
+}
+
+fn phases_with(schedule: &Schedule, results: &str) -> Vec<Phase> {
     let now = Instant::now();
-    let mut counter = ThresholdCounter::new(&probed().fail(fail).pass(pass).schedule, now);
+    let mut counter = ThresholdCounter::new(schedule, now);
     results.chars().map(|result| counter.record(level(result), now)).collect()
 }
 
@@ -33,6 +37,19 @@ fn health_changes_after_enough_results_in_a_row() {
     assert_eq!(phases_after(1, 1, "-+-+"), [C, H, C, H]);
     assert_eq!(phases_after(3, 2, "+-++--+---+++"), [U, C, C, H, H, H, H, H, H, C, C, H, H]);
     assert_eq!(phases_after(2, 2, "+!+!-!--!+"), [U, W, H, W, W, W, W, C, C, H]);
+}
+
+#[test]
+fn failures_warn_before_they_are_critical_but_never_after() {
+    use Phase::{Critical as C, Passing as H, Unchecked as U, Warning as W};
+    let schedule = Schedule { warn: 2, ..probed().fail(3).pass(2).schedule };
+    assert_eq!(phases_with(&schedule, "++--++---+--"), [U, H, H, W, W, H, H, W, C, C, C, C]);
+}
+
+#[test]
+fn like_consul_only_the_first_result_skips_the_thresholds() {
+    let schedule = Schedule { like_consul: true, ..probed().fail(2).pass(2).schedule };
+    assert_eq!(phases_with(&schedule, "+--++"), [Passing, Passing, Critical, Critical, Passing]);
 }
 
 #[test]

@@ -9,12 +9,16 @@ use tokio::{
     time,
 };
 
-use super::READ_BYTES_MAX;
+use super::{Level, Outcome, READ_BYTES_MAX};
 
 /// How long to wait for the rest of the output after the command has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String, String> {
+pub(super) async fn run(
+    supervisor: &[OsString],
+    command: &str,
+    like_consul: bool,
+) -> Result<Outcome, String> {
     let mut line = supervisor.to_vec();
     line.extend(["sh", "-c", command].map(OsString::from));
     let is_supervised = !supervisor.is_empty();
@@ -51,8 +55,12 @@ pub(super) async fn run(supervisor: &[OsString], command: &str) -> Result<String
     // A supervisor that was killed has left its processes behind.
     group.is_supervised &= status.code().is_some();
     output.extend(errors);
-    let output = String::from_utf8_lossy(&output).into_owned();
-    if status.success() { Ok(output) } else { Err(format!("{status}\n{output}")) }
+    let output = String::from_utf8_lossy(&output);
+    match status.code() {
+        Some(0) => Ok(Outcome::new(Level::Passing, &output)),
+        Some(1) if like_consul => Ok(Outcome::new(Level::Warning, &output)),
+        _ => Err(format!("{status}\n{output}")),
+    }
 }
 
 /// Reads to the end, so that the command does not block, but keeps only the first part.

@@ -140,3 +140,30 @@ fn no_query_fails_while_a_member_behind_a_proxy_has_no_leader() {
         assert!(!cluster.log("a").contains("cannot use the cluster"));
     });
 }
+
+#[test]
+fn of_two_large_transactions_that_share_one_key_exactly_one_is_applied() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let one = cluster.agent("a").await;
+        let other = cluster.agent("b").await;
+        // 88 comparisons are the most that fit on one path of the cluster's transaction.
+        for count in [88, 89, 128] {
+            let create = async |agent: &TestAgent, name: &str| {
+                let keys = (1..count)
+                    .map(|number| format!("{count}/{name}{number}"))
+                    .chain([format!("{count}/shared")]);
+                agent
+                    .put("/v1/txn", keys.map(|key| json!({"KV": {"Verb": "cas", "Key": key}})).collect())
+                    .await
+                    .status
+            };
+            let (first, second) = tokio::join!(create(&one, "a"), create(&other, "b"));
+            assert_eq!([first.min(second), first.max(second)], [200, 409]);
+            assert_eq!(
+                one.get(&format!("/v1/kv/{count}/?keys")).await.json().as_array().unwrap().len(),
+                count
+            );
+        }
+    });
+}

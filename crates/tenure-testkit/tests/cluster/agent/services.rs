@@ -52,9 +52,9 @@ fn an_agent_never_looks_elsewhere_for_an_id_that_it_has_refused_or_removed() {
             register(&b, with_ttl(id)).await;
         }
         a.put("/v1/agent/service/register", json!({"Name": "invalid", "Port": -1})).await.fails(400, "Port");
-        a.put("/v1/agent/service/register", json!({"Name": "large", "Tags": ["a".repeat(70_000)]}))
+        a.put("/v1/agent/service/register", json!({"Name": "large", "Tags": ["a".repeat(600_000)]}))
             .await
-            .fails(413, "64 KiB");
+            .fails(413, "512 KiB");
         register(&a, with_ttl("removed")).await;
         a.put("/v1/agent/service/deregister/removed", json!({})).await.ok();
         cluster.restart("a");

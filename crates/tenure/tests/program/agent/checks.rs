@@ -13,7 +13,8 @@ use super::{ids, register, wait_for_ids};
 use crate::harness::{Agent, Server, WAIT_TIMEOUT, wait_for};
 
 /// Answers each request with this text. Returns its address, and the headers of the requests.
-fn serve(response: &'static str) -> (String, mpsc::Receiver<String>) {
+pub(super) fn serve(response: &str) -> (String, mpsc::Receiver<String>) {
+    let response = response.to_owned();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let (address, (sender, heads)) =
         (listener.local_addr().expect("it is bound").to_string(), mpsc::channel());

@@ -197,7 +197,10 @@ fn the_limits_are_consuls() {
     let lock = |n| json!({"Verb": "lock", "Key": format!("{n:02048}"), "Value": "x".repeat(6000), "Session": session});
     txn(&agent, (0..64).map(lock)).ok();
     txn(&agent, (0..64).map(lock)).ok();
-    txn(&agent, vec![json!({"Verb": "get", "Key": "a"}); 65]).fails(413, "too many operations (65 > 64)");
+    let lock = |n| json!({"Verb": "lock", "Key": format!("{n:01024}"), "Value": "x".repeat(2900), "Session": session});
+    txn(&agent, (0..128).map(lock)).ok();
+    assert!(put(&agent, &"%6b".repeat(16384), "x"));
+    txn(&agent, vec![json!({"Verb": "get", "Key": "a"}); 129]).fails(413, "too many operations (129 > 128)");
     txn(&agent, [json!({"Verb": "swap", "Key": "a"})]).fails(409, "unknown KV verb");
     txn(&agent, [json!({"Verb": "set"})]).fails(409, "Must provide key");
     txn(&agent, [json!({"Verb": "set", "Key": "a\0meta"})]).fails(400, "zero byte");
@@ -209,7 +212,7 @@ fn the_limits_are_consuls() {
         ("a?cas=", "parameter cas"),
         ("a?flags=-1", "parameter flags"),
         ("a%00", "zero byte"),
-        (&"k".repeat(2049), "2048 bytes"),
+        (&"k".repeat(16385), "16384 bytes"),
     ] {
         agent.request("PUT", &format!("/v1/kv/{path}")).send().fails(400, text);
     }

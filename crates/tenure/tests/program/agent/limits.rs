@@ -12,7 +12,7 @@ fn large_requests_and_further_instances_are_refused() {
     let server = Server::start();
     let agent = Agent::start(&server, &["--max-instances=1"]);
     let large = json!({"Name": "web", "Tags": ["a".repeat(2 << 20)]});
-    agent.put("/v1/agent/service/register", large).fails(413, "limit of 64 KiB");
+    agent.put("/v1/agent/service/register", large).fails(413, "limit of 512 KiB");
     agent.put("/api/v1/config/shop", json!({"a": "b".repeat(600_000)})).fails(413, "the limit is 524288");
     agent.request("PUT", "/api/v1/key?key=k").body(vec![0; 4 << 20]).send().fails(413, "limit of 3072 KiB");
     agent.request("PUT", "/api/v1/key?key=k").body(vec![0; 3 << 20]).send().fails(413, "");

@@ -82,8 +82,7 @@ fn wrong_checks_are_refused() {
     }
     assert_eq!(own(&agent), json!({"service:1": "passing"}));
     let numbered = |number: usize| json!({"Name": number.to_string(), "TTL": "1h"});
-    (0..16).for_each(|number| add(&agent, numbered(number)));
-    agent.put("/v1/agent/check/register", numbered(16)).fails(400, "at most 16 checks");
+    (0..17).for_each(|number| add(&agent, numbered(number)));
     assert_eq!(agent.metric("instances"), 1.0);
 }
 

@@ -1,0 +1,175 @@
+//! Reads what the cluster lists about an instance from the fields of its registration: addresses, ports, tags, metadata and weights.
+
+use std::{collections::BTreeMap, net::IpAddr, ops::Not};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::{
+    serve::{
+        fields::{Fields, is_empty},
+        problem::Result,
+    },
+    services::{Health, Record},
+};
+
+/// The entry of an instance's metadata that contains its [`Details`]. Consul reserves this prefix too.
+pub(in crate::serve) const DETAILS: &str = "consul-details";
+
+/// What a record depends on, besides the fields.
+#[derive(Clone, Copy)]
+pub(in crate::serve) struct RecordContext<'a> {
+    pub(in crate::serve) node_address: &'a str,
+    /// Set if the ID in the cluster differs from it.
+    pub(in crate::serve) id: Option<&'a str>,
+    pub(in crate::serve) is_from_file: bool,
+    pub(in crate::serve) like_consul: bool,
+}
+
+/// What Consul knows about an instance, and Tenure does not.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(in crate::serve) struct Details {
+    /// Set if the ID in the cluster differs from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::serve) id: Option<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(in crate::serve) addresses: BTreeMap<String, TaggedAddress>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::serve) weights: Option<Weights>,
+    /// It was registered without an address. Its record has that of its node, for libraries and older agents.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(in crate::serve) uses_node_address: bool,
+    /// Nomad registers an instance again and again unless this is listed as it was sent.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(in crate::serve) enables_tag_override: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::serve) socket_path: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::serve) ports: Vec<NamedPort>,
+}
+
+/// One of several ports of an instance. Its record has the default one.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::serve) struct NamedPort {
+    name: String,
+    port: u16,
+    default: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::serve) struct TaggedAddress {
+    pub(in crate::serve) address: String,
+    pub(in crate::serve) port: u16,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::serve) struct Weights {
+    pub(in crate::serve) passing: u16,
+    pub(in crate::serve) warning: u16,
+}
+
+pub(in crate::serve) fn read_record(fields: &mut Fields, context: RecordContext) -> Result<Record> {
+    let address = fields.text("Address")?;
+    let has_address = address.is_some();
+    let address = address.unwrap_or_else(|| context.node_address.to_owned());
+    let check = if context.like_consul { check_free_address } else { check_address };
+    check(&address).map_err(|why| fields.invalid("Address", why))?;
+    let port =
+        fields.optional("Port").map_err(|_| fields.invalid("Port", "must be a number from 0 to 65535"))?;
+    // As in Consul, `null` is an empty text in metadata and tags.
+    let meta: BTreeMap<String, Option<String>> = fields.or_default("Meta")?;
+    let mut meta: BTreeMap<_, _> =
+        meta.into_iter().map(|(key, text)| (key, text.unwrap_or_default())).collect();
+    let tags: Vec<Option<String>> = fields.or_default("Tags")?;
+    if meta.contains_key(DETAILS) {
+        return Err(fields.invalid("Meta", format!("the key {DETAILS} is reserved")));
+    }
+    // Without the flag, libraries must not find new metadata in instances that were always accepted.
+    let details = Details {
+        id: context.id.map(str::to_owned),
+        uses_node_address: !has_address && context.like_consul,
+        enables_tag_override: fields.is_set("EnableTagOverride") && context.like_consul,
+        socket_path: fields.text("SocketPath")?,
+        ports: ports(fields)?,
+        ..addresses_and_weights(fields, context.is_from_file)?
+    };
+    let encoded = serde_json::to_string(&details).expect("all keys are texts");
+    if encoded != "{}" {
+        meta.insert(DETAILS.to_owned(), encoded);
+    }
+    // It matters only for Consul's proxies.
+    fields.take("Locality");
+    let default_port = details.ports.iter().find(|port| port.default).map(|port| port.port);
+    let port = port.into_iter().chain(default_port).find(|port| *port != 0);
+    let tags = tags.into_iter().map(Option::unwrap_or_default).collect();
+    Ok(Record { address, port, tags, meta, health: Health::Critical, output: String::new() })
+}
+
+/// Accepts a host name or an IP address.
+pub(in crate::serve) fn check_address(address: &str) -> Result<(), &'static str> {
+    let is_foreign = |one: char| one.is_whitespace() || ":/[]".contains(one);
+    if ip(address).is_none() && address.contains(is_foreign) {
+        return Err("must be a host name or an IP address, without a port");
+    }
+    check_free_address(address)
+}
+
+/// Also accepts a path or a URL, as Consul does.
+fn check_free_address(address: &str) -> Result<(), &'static str> {
+    if ip(address).is_some_and(|address| address.is_unspecified()) {
+        return Err("clients cannot connect to it; leave it out to use the agent's address");
+    }
+    if address.len() > 255 || address.contains(char::is_control) {
+        return Err("must have at most 255 bytes, and no control characters");
+    }
+    Ok(())
+}
+
+fn ip(address: &str) -> Option<IpAddr> {
+    address.trim_matches(['[', ']']).parse().ok()
+}
+
+fn ports(fields: &mut Fields) -> Result<Vec<NamedPort>> {
+    let mut ports = Vec::new();
+    for (name, value) in fields.items("Ports").into_iter().filter(|(_, value)| !is_empty(value)) {
+        let mut inner = fields.inner(&name, value)?;
+        ports.push(NamedPort {
+            name: inner.required("Name")?,
+            port: inner.required("Port")?,
+            default: inner.or_default("Default")?,
+        });
+        inner.finish()?;
+    }
+    if !ports.is_empty() && ports.iter().filter(|port| port.default).count() != 1 {
+        return Err(fields.invalid("Ports", "exactly one must have Default set to true"));
+    }
+    Ok(ports)
+}
+
+fn addresses_and_weights(fields: &mut Fields, is_from_file: bool) -> Result<Details> {
+    let mut details = Details::default();
+    for (tag, value) in fields.or_default::<Map<String, Value>>("TaggedAddresses")? {
+        let mut inner = fields.inner(&format!("TaggedAddresses.{}", tag.escape_debug()), value)?;
+        let address =
+            TaggedAddress { address: inner.or_default("Address")?, port: inner.or_default("Port")? };
+        details.addresses.insert(tag, address);
+        inner.finish()?;
+    }
+    let mut weights = fields.take("Weights");
+    // In Consul, only files have these defaults.
+    if is_from_file && let Some(Value::Object(weights)) = &mut weights {
+        let given = Fields::new(weights.clone());
+        let missing = ["Passing", "Warning"].into_iter().filter(|name| given.peek(name).is_none());
+        weights.extend(missing.map(|name| (name.to_owned(), 1.into())));
+    }
+    if let Some(value) = weights.filter(|value| !is_empty(value)) {
+        let mut inner = fields.inner("Weights", value)?;
+        details.weights =
+            Some(Weights { passing: inner.required("Passing")?, warning: inner.or_default("Warning")? });
+        inner.finish()?;
+    }
+    Ok(details)
+}
