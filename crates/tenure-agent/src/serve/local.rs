@@ -3,8 +3,8 @@
 //! Each change replaces the task of an instance. The new one continues with the lease, and with the results and TTLs of the checks.
 //! It takes over the running probes of the checks that have not changed.
 
-mod admission;
 mod address;
+mod admission;
 mod check;
 mod definition;
 mod edits;
@@ -49,10 +49,12 @@ use self::{
 };
 pub(super) use self::{
     check::{ID_BYTES_MAX as CHECK_ID_BYTES_MAX, NODE_MAINTENANCE, SERVICE_MAINTENANCE},
-    record::{DETAILS, Details, NamedPort, RecordContext, TaggedAddress, Weights, check_address, read_record},
     definition::{CHECKS_MAX, connect, default_check_id, intended_id, names},
     edits::Changed,
     node::{Node, host_name, instance_key, split_id, stored_id},
+    record::{
+        DETAILS, Details, NamedPort, RecordContext, TaggedAddress, Weights, check_address, read_record,
+    },
 };
 use super::{
     problem::{Problem, Result},
@@ -60,8 +62,8 @@ use super::{
     state_dir::StateDir,
 };
 use crate::services::{
-    CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, Services,
-    Stage, StageCell, StageQueue, StageSink, Start,
+    CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, Services, Stage,
+    StageCell, StageQueue, StageSink, Start,
 };
 
 /// A registration is accepted after this time even if the cluster has not answered. It is then repeated in the background.
