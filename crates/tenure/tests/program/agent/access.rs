@@ -38,7 +38,12 @@ fn routes(agent: &Agent) -> Vec<(String, String, String)> {
 fn each_route_accepts_only_its_tokens() {
     let server = Server::start();
     let agent = Agent::start(&server.admin(), &["--require-tokens"]);
-    for (method, path, need) in routes(&agent) {
+    let mut routes = routes(&agent);
+    // The agent exits after this route.
+    routes.sort_by_key(|(_, path, _)| path == "/v1/agent/leave");
+    for (method, path, need) in routes {
+        // As in Consul, an unknown node would get 500.
+        let path = path.replace("/force-leave/node", "/force-leave/a");
         let accepted: &[&str] = match &*need {
             "Nothing" | "SessionToken" => &["none", "unknown", "read", "app", "sessions", "kv", "admin"],
             "ServiceLists" => &["none", "read", "app", "sessions", "kv", "admin"],
