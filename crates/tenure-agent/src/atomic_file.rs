@@ -12,11 +12,16 @@ pub(crate) const PART: &str = "part";
 
 /// Creates or replaces a file, and fsyncs it. Only its owner can read it, because it may contain secrets.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    replace_with(path, |file| file.write_all(content))
+}
+
+/// Like [`replace`], for content that is written in pieces.
+pub(crate) fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let mut part = path.as_os_str().to_owned();
     part.push(format!(".{PART}"));
     let mut file = create_private(part.as_ref())?;
-    file.write_all(content)?;
-    file.sync_data()?;
+    // An incomplete file would keep a full disk full.
+    write(&mut file).and_then(|()| file.sync_data()).inspect_err(|_| drop(fs::remove_file(&part)))?;
     fs::rename(&part, path)?;
     sync_parent(path)
 }

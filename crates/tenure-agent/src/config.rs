@@ -37,6 +37,7 @@ mod complete;
 mod direct_edit;
 mod document;
 mod error;
+mod expiry;
 pub mod files;
 mod history;
 pub mod items;
@@ -66,6 +67,8 @@ pub use overrides::Expired;
 pub use permissions::key_ranges;
 pub use reader::{Latest, Reader};
 
+#[cfg(feature = "serve")]
+pub(crate) use self::{complete::Created, expiry::Expiry};
 use self::{
     complete::parse,
     document::stored_order,

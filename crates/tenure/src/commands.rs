@@ -102,7 +102,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     runtime.spawn(child::init::reap_orphans());
     runtime.block_on(async {
         match command {
-            Command::Agent(args) => agent::agent(&client, *args).await,
+            Command::Agent(args) => agent::agent(&client, cli.global.user_name(), *args).await,
             Command::Console(args) => console::console(&client, &args, out).await,
             Command::Put(put) => kv::put(&client, put, out).await,
             Command::Get(get) => kv::get(&client, get, out).await,

@@ -91,6 +91,10 @@ impl Global {
         self.login.login()
     }
 
+    pub fn user_name(&self) -> Option<String> {
+        self.login.user_name()
+    }
+
     pub fn client_without_login(&self, endpoints: &[String], request_timeout: Duration) -> Result<Client> {
         self.client_with_tls(endpoints, request_timeout, self.tls.settings().map_err(Failure::Usage)?)
     }

@@ -54,6 +54,9 @@ pub struct Override {
     pub lease: LeaseId,
 }
 
+/// The items that exist only as long as their overrides, each after the name of its set.
+pub(crate) type Created = HashSet<(String, String)>;
+
 /// Finds where items come from, without searching all overrides for each; see [`Complete::origins`].
 #[derive(Debug)]
 pub struct Origins<'a>(Vec<(&'a Layer, HashMap<&'a str, &'a Override>)>);
@@ -83,6 +86,13 @@ impl Complete {
         client: &Client,
         names: Vec<String>,
     ) -> Result<(Complete, Order), ConfigError> {
+        Complete::read_with_created(client, names).await.map(|(complete, order, _)| (complete, order))
+    }
+
+    pub(super) async fn read_with_created(
+        client: &Client,
+        names: Vec<String>,
+    ) -> Result<(Complete, Order, Created), ConfigError> {
         Complete::read_with(client, names, |set| Get::prefix(overrides_key(set, ""))).await
     }
 
@@ -92,14 +102,14 @@ impl Complete {
             Get::prefix(overrides_key(set, "")).count_only()
         })
         .await
-        .map(|(complete, _)| complete)
+        .map(|(complete, ..)| complete)
     }
 
     async fn read_with(
         client: &Client,
         mut names: Vec<String>,
         overrides: fn(&str) -> Get,
-    ) -> Result<(Complete, Order), ConfigError> {
+    ) -> Result<(Complete, Order, Created), ConfigError> {
         let mut is_remembered = names.len() > 1;
         loop {
             let read = names
@@ -120,6 +130,7 @@ impl Complete {
             let revision = response.header.as_ref().map_or(0, |header| header.revision);
             let mut layers = Vec::<Layer>::new();
             let mut orders = Vec::new();
+            let mut created = Created::new();
             let mut next = Some(names[0].clone());
             while let Some(name) = next.take() {
                 if layers.iter().any(|layer| layer.set == name) {
@@ -135,14 +146,14 @@ impl Complete {
                     break;
                 }
                 let place = 2 * layers.len();
-                let (layer, extends) = layer(&name, layers.last(), &response, place)?;
+                let (layer, extends) = layer(&name, layers.last(), &response, place, &mut created)?;
                 layers.push(layer);
                 orders.extend(records(&response, place).first().map(|kv| stored_order(&kv.value)));
                 next = extends;
                 if next.is_none() {
                     let complete = Complete { revision, layers };
                     let order = complete.order(&orders);
-                    return Ok((complete, order));
+                    return Ok((complete, order, created));
                 }
             }
         }
@@ -240,6 +251,7 @@ fn layer(
     child: Option<&Layer>,
     response: &TxnResponse,
     place: usize,
+    created: &mut Created,
 ) -> Result<(Layer, Option<String>), ConfigError> {
     let Some(stored) = records(response, place).first() else {
         let set = name.to_owned();
@@ -258,6 +270,7 @@ fn layer(
     for Override { item, value, lease } in &overrides {
         if new.contains(&(item.clone(), *lease)) && find(&items, item).is_none() {
             items.insert(item.clone(), value.clone());
+            created.insert((name.to_owned(), item.clone()));
         }
     }
     Ok((Layer { set: name.to_owned(), items, overrides, mod_revision: stored.mod_revision }, extends))

@@ -59,11 +59,11 @@ impl Document {
         !self.ordered().reorders(&Order::default().apply(&self.items))
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         marked(serde_json::to_vec(&self.ordered()).expect("all names are texts"), &self.order)
     }
 
-    pub(super) fn decode(stored: &[u8]) -> serde_json::Result<Document> {
+    pub(crate) fn decode(stored: &[u8]) -> serde_json::Result<Document> {
         Ok(Document { items: serde_json::from_slice(stored)?, order: stored_order(stored) })
     }
 }

@@ -7,19 +7,21 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::future::select_all;
+use futures_util::future::{OptionFuture, select_all};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tenure_client::{Get, Notice, Watch, Watcher, mvccpb::KeyValue};
+use tenure_client::{Get, Notice, Reason, Watch, Watcher, mvccpb::KeyValue};
 use tokio::{
     sync::watch,
     task::{JoinHandle, spawn_blocking},
-    time::{sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
     Complete, ConfigError, ConfigSet, Document, Order,
+    complete::Created,
     document::{marked, stored_order},
+    expiry::Expiry,
     items::{Items, get},
     keys::{overrides_key, set_key},
 };
@@ -53,6 +55,15 @@ pub struct Latest {
     pub(crate) changed_at: i64,
     /// Since when this may not be the latest version, and why.
     behind: Option<(SystemTime, String)>,
+    /// When the cluster last confirmed it, on a clock that cannot be set back.
+    pub(crate) confirmed_at: Instant,
+    /// Only for [`ConfigSet::mirror`].
+    pub(crate) expiry: Option<Arc<Expiry>>,
+    /// Whether it comes from the agent's saved copy.
+    #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the agent needs it"))]
+    pub(crate) is_saved: bool,
+    /// Whether the cluster has refused the user since it was read.
+    pub(crate) is_denied: bool,
 }
 
 impl Latest {
@@ -64,7 +75,40 @@ impl Latest {
             mod_revision: 0,
             changed_at: revision,
             behind: None,
+            confirmed_at: Instant::now(),
+            expiry: None,
+            is_saved: false,
+            is_denied: false,
         }
+    }
+
+    #[cfg(feature = "serve")]
+    pub(crate) fn saved(
+        Document { items, order }: Document,
+        mod_revision: i64,
+        confirmed_at: Instant,
+    ) -> Latest {
+        let behind = Some((SystemTime::now(), "the cluster has not answered yet".to_owned()));
+        let items = Arc::new(items);
+        Latest { items, order, mod_revision, behind, confirmed_at, is_saved: true, ..Latest::missing(0) }
+    }
+
+    /// Ends the overrides whose time is over, if the cluster cannot report that. Returns whether there were any.
+    pub(crate) fn end_overrides(&mut self) -> bool {
+        let is_due = self.behind.is_some() && self.has_overdue_override();
+        if let Some(expiry) = self.expiry.as_mut().filter(|_| is_due).map(Arc::make_mut) {
+            expiry.remove_ended();
+            self.items = Arc::new(expiry.complete.items());
+        }
+        is_due
+    }
+
+    fn next_end(&self) -> Option<Instant> {
+        self.expiry.as_ref()?.next_end()
+    }
+
+    fn has_overdue_override(&self) -> bool {
+        self.next_end().is_some_and(|end| end <= Instant::now())
     }
 
     pub(crate) fn ordered(complete: &Complete, order: Order) -> Latest {
@@ -95,7 +139,8 @@ impl Latest {
 
     /// For how long the cluster may have had a newer version. Zero while the watches respond, which is checked every 5 s.
     pub fn age(&self) -> Duration {
-        self.behind.as_ref().and_then(|(since, _)| since.elapsed().ok()).unwrap_or_default()
+        let Some((since, _)) = &self.behind else { return Duration::ZERO };
+        since.elapsed().unwrap_or_default().max(self.confirmed_at.elapsed())
     }
 
     /// Why there may be a newer version: the cluster is unreachable, or the set was deleted or is damaged.
@@ -140,10 +185,8 @@ impl ConfigSet {
                 Latest {
                     items: Arc::new(items),
                     order,
-                    revision: 0,
-                    mod_revision: 0,
-                    changed_at: 0,
                     behind: Some((since, error.to_string())),
+                    ..Latest::missing(0)
                 }
             }
             (Err(error), _) => return Err(error),
@@ -152,14 +195,25 @@ impl ConfigSet {
         Ok(self.start_following(latest, copy, false))
     }
 
-    /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items.
+    /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items. Overrides
+    /// also end while the cluster is unreachable.
     #[cfg(feature = "serve")]
     pub(crate) async fn mirror(&self) -> Result<Reader, ConfigError> {
-        let latest = match self.read_ordered().await {
+        let latest = match Complete::read_with_created(&self.client, vec![self.name.clone()]).await {
+            Ok((complete, order, created)) => {
+                let expiry = Expiry::read(&self.client, &complete, &created).await?.map(Arc::new);
+                Latest { expiry, ..Latest::ordered(&complete, order) }
+            }
             Err(ConfigError::NoSet(_)) => Latest::missing(0),
-            read => read.map(|(complete, order)| Latest::ordered(&complete, order))?,
+            Err(error) => return Err(error),
         };
-        Ok(self.start_following(latest, None, true))
+        Ok(self.mirror_from(latest))
+    }
+
+    /// Like [`ConfigSet::mirror`], but it starts with this version, and needs no answer.
+    #[cfg(feature = "serve")]
+    pub(crate) fn mirror_from(&self, latest: Latest) -> Reader {
+        self.start_following(latest, None, true)
     }
 
     fn start_following(&self, latest: Latest, copy: Option<&Path>, is_mirror: bool) -> Reader {
@@ -169,11 +223,14 @@ impl ConfigSet {
             names: vec![self.name.clone()],
             watches: Vec::new(),
             copy: copy.map(Path::to_owned),
-            latest: sender,
+            latest: sender.clone(),
             is_mirror,
             confirmed_at: SystemTime::now(),
         };
-        Reader { latest: receiver, task: tokio::spawn(async move { follower.run().await }) }
+        let task = tokio::spawn(async move {
+            tokio::join!(follower.run(), keep_ending_overrides(sender));
+        });
+        Reader { latest: receiver, task }
     }
 }
 
@@ -186,14 +243,7 @@ impl From<&Complete> for Latest {
             .iter()
             .map(|layer| if layer.overrides.is_empty() { layer.mod_revision } else { revision });
         let changed_at = changes.max().unwrap_or(revision);
-        Latest {
-            items: Arc::new(complete.items()),
-            order: Order::default(),
-            revision,
-            mod_revision,
-            changed_at,
-            behind: None,
-        }
+        Latest { items: Arc::new(complete.items()), mod_revision, changed_at, ..Latest::missing(revision) }
     }
 }
 
@@ -226,6 +276,10 @@ impl Follower {
         loop {
             if let Err(error) = self.update().await {
                 self.mark_stale(error.to_string());
+                self.latest.send_if_modified(|latest| {
+                    latest.is_denied = latest.is_denied || is_denial(&error);
+                    false
+                });
                 self.watches.clear();
                 sleep(RETRY_PAUSE).await;
             }
@@ -234,9 +288,9 @@ impl Follower {
 
     /// Reads the set, and returns when it must be read again.
     async fn update(&mut self) -> Result<(), ConfigError> {
-        let mut checked_at = SystemTime::now();
-        let (mut complete, mut order) =
-            match Complete::read_ordered(&self.set.client, self.names.clone()).await {
+        let mut checked_at = (SystemTime::now(), Instant::now());
+        let (mut complete, mut order, mut created) =
+            match Complete::read_with_created(&self.set.client, self.names.clone()).await {
                 Err(ConfigError::NoSet(_)) if self.is_mirror => return self.while_missing().await,
                 complete => complete?,
             };
@@ -245,10 +299,14 @@ impl Follower {
             self.names = complete.names();
             self.watches = self.watch(read_revision + 1).await?;
         }
+        let mut expiry = self.read_expiry(&complete, &created).await?;
         loop {
             // Other data can have the same revisions. So a check counts only once the watches have lasted until the next one.
-            self.confirmed_at = mem::replace(&mut checked_at, SystemTime::now());
-            self.publish(Latest::ordered(&complete, order.clone())).await;
+            let (wall_time, confirmed_at) =
+                mem::replace(&mut checked_at, (SystemTime::now(), Instant::now()));
+            self.confirmed_at = wall_time;
+            let latest = Latest::ordered(&complete, order.clone());
+            self.publish(Latest { confirmed_at, expiry: expiry.clone(), ..latest }).await;
             let client = self.set.client.clone();
             let check = async {
                 sleep(CHECK_PAUSE).await;
@@ -260,16 +318,34 @@ impl Follower {
                         return Ok(());
                     };
                     order = complete.order(&[stored_order(&changed.value)]);
+                    // It was taken in only because all overridden items are published.
+                    created.clear();
+                    expiry = self.read_expiry(&complete, &created).await?;
                 }
                 is_current = check => {
                     if !is_current? || self.latest.borrow().behind.is_some() {
                         self.watches.clear();
                         return Ok(());
                     }
+                    // Its lease was renewed, or has gained time in an outage.
+                    if self.latest.borrow().has_overdue_override() {
+                        expiry = self.read_expiry(&complete, &created).await?;
+                    }
                     self.repair_copy().await;
                 }
             }
         }
+    }
+
+    async fn read_expiry(
+        &self,
+        complete: &Complete,
+        created: &Created,
+    ) -> Result<Option<Arc<Expiry>>, ConfigError> {
+        if !self.is_mirror {
+            return Ok(None);
+        }
+        Ok(Expiry::read(&self.set.client, complete, created).await?.map(Arc::new))
     }
 
     async fn while_missing(&mut self) -> Result<(), ConfigError> {
@@ -367,6 +443,30 @@ impl Followed {
                 return Ok(WatchUpdate::Change(changed));
             }
         }
+    }
+}
+
+async fn keep_ending_overrides(latest: watch::Sender<Latest>) {
+    let mut changes = latest.subscribe();
+    loop {
+        latest.send_if_modified(Latest::end_overrides);
+        let next_end = Some(changes.borrow_and_update())
+            .filter(|now| now.behind.is_some())
+            .and_then(|now| now.next_end());
+        tokio::select! {
+            _ = changes.changed() => {}
+            Some(()) = OptionFuture::from(next_end.map(sleep_until)) => {}
+        }
+    }
+}
+
+fn is_denial(error: &ConfigError) -> bool {
+    use Reason::{LoginFailed, LoginRequired, PermissionDenied};
+    match error {
+        ConfigError::Client(error) => {
+            matches!(error.reason(), Some(PermissionDenied | LoginRequired | LoginFailed))
+        }
+        other => matches!(other, ConfigError::ParentDenied { .. }),
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) struct StateDir {
 
 impl StateDir {
     pub(super) fn open(path: &Path) -> Result<StateDir, String> {
-        for folder in ["tokens", "instances", "reports", "former"] {
+        for folder in ["tokens", "instances", "reports", "former", "removals"] {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(path.join(folder));
             created.map_err(|error| failed("create --state-dir", path, &error))?;
         }

@@ -71,6 +71,11 @@ impl LoginOptions {
         }
         complete(&user, "", "set TENURE_PASSWORD, or write --user NAME:PASSWORD").map(Some)
     }
+
+    /// The name in `--user`, without the password.
+    pub fn user_name(&self) -> Option<String> {
+        given(self.user.as_ref(), Some("USER")).map(|user| split(&user).0.to_owned())
+    }
 }
 
 /// The same options for a second cluster.

@@ -21,8 +21,9 @@ pub(in crate::serve) async fn openapi(_: Call) -> Result<Response> {
 
 /// Tells the console what the caller's token allows.
 pub(in crate::serve) async fn itself(Call { agent, caller, query, .. }: Call) -> Result<Response> {
-    let Some(role) = caller.role else { return Ok(json(&json!({"role": null}))) };
-    let mut itself = json!({"role": role.to_string(), "node": agent.local.node.name, "version": env!("CARGO_PKG_VERSION")});
+    let roles = caller.roles.names();
+    let Some(role) = roles.first() else { return Ok(json(&json!({"role": null}))) };
+    let mut itself = json!({"role": role, "roles": roles, "node": agent.local.node.name, "version": env!("CARGO_PKG_VERSION")});
     // Only on request, because the rest must not wait for the cluster.
     if query.switch("user")? {
         let user = user(&agent).await?;
@@ -42,7 +43,7 @@ async fn user(agent: &Context) -> Result<Option<String>> {
     }
 }
 
-/// A restart does not help against an outage of the cluster, and loses the copies. So liveness probes use this.
+/// A restart does not help against an outage of the cluster. So liveness probes use this.
 pub(in crate::serve) async fn livez(_: Call) -> Result<Response> {
     Ok(json(&json!({"healthy": true})))
 }
@@ -51,7 +52,7 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
     // Details would name the endpoints, and the caller needs no token.
     let error = if call.agent.leader_poll.leader().await.is_err() {
         "the cluster is not available; the agent's log says why"
-    } else if call.agent.catalog.age(None).await.is_err_and(|problem| !problem.is_forbidden()) {
+    } else if call.agent.catalog.confirmed_at(None).await.is_err_and(|problem| !problem.is_forbidden()) {
         "the agent has not read the service list yet"
     } else {
         return livez(call).await;
@@ -65,6 +66,8 @@ pub(in crate::serve) async fn metrics(Call { agent, query, .. }: Call) -> Result
     let problems_age = problems.as_ref().map_or(f64::NAN, |checked| checked.age().as_secs_f64());
     let is_available = agent.leader_poll.leader().await.is_ok();
     let age = agent.catalog.age(None).await.map_or(f64::NAN, |age| age.as_secs_f64());
+    let sets = agent.sets.snapshots();
+    let config_age = sets.values().map(|set| set.latest.age()).max().unwrap_or_default().as_secs_f64();
     let (own_count, missing_count) = agent.local.counts();
     let listed_count = agent.catalog.list().instances().count();
     let session_count = agent.sessions.cached_count();
@@ -75,6 +78,7 @@ pub(in crate::serve) async fn metrics(Call { agent, query, .. }: Call) -> Result
         ("instances", "Instances that this agent checks and renews.", own_count as f64),
         ("unregistered_instances", "Those of them that are not registered now.", missing_count as f64),
         ("config_sets", "Configuration sets of which the agent has a copy.", agent.sets.count() as f64),
+        ("config_age_seconds", "Age of the oldest of these copies; 0 while all are current.", config_age),
         ("cached_sessions", "Web sessions in the cache.", session_count as f64),
         ("connections", "Open connections.", agent.connection_count() as f64),
         ("waiting_requests", "Blocked queries and streams of events.", agent.wait_count() as f64),

@@ -1,12 +1,13 @@
 //! The agent's in-memory copy of all service instances. Each service has its own *index*, the version number for Consul's blocking
 //! queries. So a change wakes only the queries for that service.
 //!
-//! The agent follows all services. If its user may not read them all, it follows those that callers ask for.
+//! The agent follows all services. If its user may not read them all, it follows those that callers ask for. Until the cluster has
+//! answered, the instances can come from the saved copy.
 
 mod list;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -17,7 +18,9 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub(in crate::serve) use self::list::{List, Scope};
+pub(in crate::serve) use self::list::List;
+use super::history::History;
+pub(in crate::serve) use super::index::Scope;
 use crate::{
     serve::{
         instance::CheckedInstance,
@@ -48,7 +51,14 @@ pub(in crate::serve) struct Catalog {
     list: Mutex<List>,
     all: watch::Sender<SyncStatus>,
     singles: Mutex<HashMap<String, Single>>,
+    /// The part of the list that comes from the saved copy.
+    saved: Mutex<Coverage>,
+    /// When the agent stopped waiting for its first read. From then on, it answers with what it has.
+    started_at: watch::Sender<Option<Instant>>,
 }
+
+/// The services that a list has, and when the cluster last confirmed them. `None` stands for all services.
+pub(in crate::serve) type Coverage = BTreeMap<Option<String>, Instant>;
 
 /// When the cluster last confirmed a copy, or why there is none. `None` until that is known.
 type SyncStatus = Option<Result<Instant>>;
@@ -70,6 +80,8 @@ impl Catalog {
             list: Mutex::new(List::new()),
             all: watch::Sender::new(None),
             singles: Mutex::default(),
+            saved: Mutex::default(),
+            started_at: watch::Sender::new(None),
         }
     }
 
@@ -79,16 +91,127 @@ impl Catalog {
 
     /// Returns the age of the copy of a service, or of all. It waits if the first copy is being read.
     pub(in crate::serve) async fn age(self: &Arc<Self>, service: Option<&str>) -> Result<Duration> {
+        if let Some(Ok(confirmed_at)) = *self.all.borrow() {
+            return Ok(confirmed_at.elapsed());
+        }
+        // The box keeps the futures of all queries small.
+        let confirmed_at = Box::pin(async {
+            tokio::select! {
+                biased;
+                read = self.confirmed_at(service) => match read {
+                    Err(problem) if problem.is_unavailable() => self.fallback(service).await.ok_or(problem),
+                    read => read,
+                },
+                Some(confirmed_at) = self.fallback(service) => Ok(confirmed_at),
+            }
+        });
+        Ok(confirmed_at.await?.elapsed())
+    }
+
+    /// When the cluster last confirmed the copy to this process. It waits if the first copy is being read.
+    pub(in crate::serve) async fn confirmed_at(self: &Arc<Self>, service: Option<&str>) -> Result<Instant> {
         let known = self.all.borrow().clone();
         let all = match known {
             Some(known) => known,
             None => settled(self.all.subscribe()).await,
         };
-        let confirmed_at = match (all, service) {
+        match (all, service) {
             (Err(problem), Some(service)) if problem.is_forbidden() => settled(self.single(service)?).await,
             (all, _) => all,
-        };
-        Ok(confirmed_at?.elapsed())
+        }
+    }
+
+    /// The date of what the agent can answer without the cluster: the saved copy, or else its own instances of the service.
+    async fn fallback(&self, service: Option<&str>) -> Option<Instant> {
+        let started_at = self.until_started().await;
+        let saved =
+            [None, service].into_iter().find_map(|name| self.saved().get(&name.map(str::to_owned)).copied());
+        // The read may have succeeded in the meantime.
+        let read = self.all.borrow().clone().and_then(Result::ok);
+        let has_own =
+            !self.is_limited() && service.is_some_and(|name| self.list().of_service(name).next().is_some());
+        read.or(saved).or(has_own.then(|| started_at - OUTDATED_AFTER))
+    }
+
+    /// Whether the agent answers although the cluster has not confirmed the list recently.
+    pub(in crate::serve) fn is_outdated(&self) -> bool {
+        let is_old = |confirmed_at: &Instant| confirmed_at.elapsed() >= OUTDATED_AFTER;
+        let all = self.all.borrow().clone();
+        match all {
+            Some(Ok(confirmed_at)) => is_old(&confirmed_at),
+            _ if self.is_limited() => self.coverage().values().any(is_old),
+            _ => self.started_at.borrow().is_some(),
+        }
+    }
+
+    /// Whether the agent's user may not read all services.
+    fn is_limited(&self) -> bool {
+        matches!(&*self.all.borrow(), Some(Err(problem)) if problem.is_forbidden())
+    }
+
+    pub(in crate::serve) fn coverage(&self) -> Coverage {
+        let confirmed_at = |status: &SyncStatus| status.as_ref()?.as_ref().ok().copied();
+        let mut coverage = self.saved().clone();
+        coverage.extend(confirmed_at(&self.all.borrow()).map(|at| (None, at)));
+        for (name, (status, _)) in &*self.singles() {
+            coverage.extend(confirmed_at(&status.borrow()).map(|at| (Some(name.clone()), at)));
+        }
+        coverage
+    }
+
+    /// Adds the instances of the saved copy, unless the cluster has answered for their service.
+    pub(in crate::serve) fn restore(&self, mut saved: Coverage, instances: Vec<Change>) {
+        let read = self.coverage();
+        saved.retain(|service, _| !read.contains_key(&None) && !read.contains_key(service));
+        if self.is_limited() {
+            saved.remove(&None);
+        }
+        for one in instances {
+            if saved.contains_key(&None) || saved.contains_key(&Some(one.instance.service.clone())) {
+                self.list().apply(one);
+            }
+        }
+        *self.saved() = saved;
+    }
+
+    pub(in crate::serve) fn finish_start(&self) {
+        self.started_at.send_replace(Some(Instant::now()));
+    }
+
+    pub(in crate::serve) async fn until_started(&self) -> Instant {
+        let mut started_at = self.started_at.subscribe();
+        let started_at = *started_at.wait_for(Option::is_some).await.expect("`self` has the sender");
+        started_at.expect("it was waited for")
+    }
+
+    /// Removes what the saved copy has added for a service, or for all.
+    pub(in crate::serve) fn forget_saved(&self, service: Option<&str>) {
+        for name in self.take_saved(service) {
+            self.list().clear(name.as_deref());
+        }
+    }
+
+    fn take_saved(&self, service: Option<&str>) -> Vec<Option<String>> {
+        let mut saved = self.saved();
+        let names = saved.keys().filter(|name| service.is_none() || name.as_deref() == service);
+        let names = Vec::from_iter(names.cloned());
+        names.iter().for_each(|name| _ = saved.remove(name));
+        names
+    }
+
+    /// For a user who may not read all services: follows the saved ones, or forgets a saved list of all.
+    fn resume_singles(self: &Arc<Self>) {
+        let saved = self.saved().clone();
+        for service in saved.keys() {
+            match service {
+                Some(name) => drop(self.single(name)),
+                None => self.forget_saved(None),
+            }
+        }
+    }
+
+    fn saved(&self) -> MutexGuard<'_, Coverage> {
+        self.saved.lock().expect("nothing panics while it is locked")
     }
 
     pub(in crate::serve) fn subscribe(self: &Arc<Self>, scope: Scope) -> Subscription {
@@ -134,7 +257,10 @@ impl Catalog {
         loop {
             let problem = self.follow(None, &self.all).await;
             let pause = if problem.is_forbidden() { RETRY_PAUSE_FORBIDDEN } else { RETRY_PAUSE };
-            let was_forbidden = matches!(&*self.all.borrow(), Some(Err(before)) if before.is_forbidden());
+            let was_forbidden = self.is_limited();
+            if problem.is_forbidden() {
+                self.resume_singles();
+            }
             if problem.is_forbidden() && !was_forbidden {
                 tracing::warn!(error = %problem, "cannot list all services; following only those that callers ask for");
             }
@@ -164,6 +290,9 @@ impl Catalog {
         let name = service.to_owned();
         task.spawn(async move {
             let problem = catalog.follow(Some(&name), &sender).await;
+            if problem.is_forbidden() {
+                catalog.forget_saved(Some(&name));
+            }
             sender.send_replace(Some(Err(problem)));
             catalog.singles().remove(&name);
         });
@@ -186,13 +315,17 @@ impl Catalog {
         }
         follower.has_checks = true;
         let first = follower.changes().await;
-        self.list().clear(service);
-        self.apply(first);
+        let mut history = History::start(&self.services.client, &follower);
+        let explanation = history.explain(&mut follower).await;
+        self.list().replace(service, first, explanation);
+        self.take_saved(service);
         let update = async {
             loop {
                 let age = follower.age().await;
                 sync_status.send_replace(Some(Ok(Instant::now() - age)));
-                self.apply(timeout(AGE_EVERY, follower.changes()).await.unwrap_or_default());
+                let changes = timeout(AGE_EVERY, follower.changes()).await.unwrap_or_default();
+                let explanation = history.explain(&mut follower).await;
+                self.list().update(changes, explanation);
             }
         };
         let problem = tokio::select! {
@@ -219,10 +352,16 @@ impl Catalog {
             }
         }
     }
+}
 
-    fn apply(&self, changes: Vec<Change>) {
-        let mut list = self.list();
-        changes.into_iter().for_each(|change| list.apply(change));
+/// Fails if a copy is older than `max`. While the cluster confirms a copy, changes arrive at once, so it is never too old.
+pub(in crate::serve) fn check_age(age: Duration, max: Option<Duration>) -> Result<()> {
+    match max.filter(|max| age >= OUTDATED_AFTER && age > *max) {
+        None => Ok(()),
+        Some(max) => Err(Problem::unavailable(format!(
+            "No cluster leader: the agent's copy is {}s old, and max_stale is {max:?}",
+            age.as_secs()
+        ))),
     }
 }
 

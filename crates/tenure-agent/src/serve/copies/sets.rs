@@ -1,12 +1,16 @@
 //! The agent's in-memory copies of the configuration sets that callers have asked for. Missing sets are watched too, so that callers
-//! can wait for their creation.
+//! can wait for their creation. After a restart without the cluster, they start from the saved copy.
 
 use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
+use futures_util::{StreamExt, stream};
 use tenure_client::Client;
 use tokio::{
     sync::watch,
@@ -25,10 +29,17 @@ const SETS_MAX: usize = 1000;
 /// How long a response waits until the copy shows the change that the request has made.
 const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// How many saved sets the agent reads at a time when it starts.
+const RESUMES_MAX: usize = 16;
+
 pub(in crate::serve) struct Sets {
     client: Client,
     /// Each with the time at which it was last asked for.
     followed: Mutex<HashMap<String, (Arc<Followed>, Instant)>>,
+    /// The sets of the saved copy, until the agent follows them.
+    offered: Mutex<BTreeMap<String, Snapshot>>,
+    /// Whether the agent has stopped waiting for the cluster to send those.
+    is_overdue: watch::Sender<bool>,
     /// The highest index that a change has given to any set.
     pub(in crate::serve) any: watch::Sender<i64>,
 }
@@ -43,9 +54,40 @@ pub(in crate::serve) struct Followed {
     _task: JoinSet<()>,
 }
 
+/// What the saved copy keeps of a [`Followed`].
+#[derive(Clone)]
+pub(in crate::serve) struct Snapshot {
+    pub(in crate::serve) latest: Latest,
+    pub(in crate::serve) index: i64,
+    pub(in crate::serve) has_keys: bool,
+}
+
+/// It changes if a [`Snapshot`] must be saved again.
+#[derive(PartialEq)]
+pub(in crate::serve) struct Version {
+    index: i64,
+    changed_at: Option<i64>,
+    last_end: Option<Instant>,
+    has_keys: bool,
+}
+
+impl Snapshot {
+    pub(in crate::serve) fn version(&self) -> Version {
+        let Snapshot { ref latest, index, has_keys } = *self;
+        let last_end = latest.expiry.as_ref().and_then(|expiry| expiry.ends.values().max().copied());
+        Version { index, changed_at: exists(latest).then_some(latest.changed_at), last_end, has_keys }
+    }
+}
+
 impl Sets {
     pub(in crate::serve) fn new(client: Client) -> Sets {
-        Sets { client, followed: Mutex::default(), any: watch::Sender::new(1) }
+        Sets {
+            client,
+            followed: Mutex::default(),
+            offered: Mutex::default(),
+            is_overdue: watch::Sender::default(),
+            any: watch::Sender::new(1),
+        }
     }
 
     pub(in crate::serve) fn count(&self) -> usize {
@@ -56,7 +98,7 @@ impl Sets {
         if let Some(followed) = self.find(name) {
             return Ok(followed);
         }
-        let reader = ConfigSet::new(&self.client, name)?.mirror().await?;
+        let followed = self.open(name).await?;
         let mut all = self.lock();
         if all.len() >= SETS_MAX && !all.contains_key(name) {
             let unused = all.iter().filter(|(_, (followed, _))| Arc::strong_count(followed) == 1);
@@ -64,8 +106,60 @@ impl Sets {
             let full = || Problem::too_many(format!("callers wait for changes of {SETS_MAX} other sets"));
             all.remove(&oldest.ok_or_else(full)?);
         }
-        let start = || (Arc::new(Followed::start(reader, self.any.clone())), Instant::now());
+        let start = || (Arc::new(followed), Instant::now());
         Ok(Arc::clone(&all.entry(name.to_owned()).or_insert_with(start).0))
+    }
+
+    async fn open(&self, name: &str) -> Result<Followed> {
+        let set = ConfigSet::new(&self.client, name)?;
+        let saved = self.offered().get(name).cloned();
+        let has_keys = saved.as_ref().is_some_and(|saved| saved.has_keys);
+        let mut is_overdue = self.is_overdue.subscribe();
+        let read = tokio::select! {
+            read = set.mirror() => read.map_err(Problem::from),
+            _ = is_overdue.wait_for(|is_overdue| *is_overdue), if saved.is_some() => {
+                Err(Problem::unavailable("the cluster has not answered yet"))
+            }
+        };
+        self.offered().remove(name);
+        let (index, reader) = match (read, saved) {
+            (Ok(reader), _) => (reader.latest().changed_at, reader),
+            (Err(problem), Some(Snapshot { mut latest, index, .. })) if problem.is_unavailable() => {
+                (index + i64::from(latest.end_overrides()), set.mirror_from(latest))
+            }
+            (Err(problem), _) => return Err(problem),
+        };
+        Ok(Followed::start(reader, index, has_keys, self.any.clone()))
+    }
+
+    /// Adds a set of the saved copy, which is served if the cluster does not answer.
+    pub(in crate::serve) fn offer(&self, name: &str, saved: Snapshot) {
+        self.offered().insert(name.to_owned(), saved);
+    }
+
+    /// Follows all offered sets, so that they stay current even if their programs read them only at boot. It waits for the cluster until
+    /// `overdue` returns.
+    pub(in crate::serve) async fn resume(&self, overdue: impl Future<Output = ()>) {
+        let names = Vec::from_iter(self.offered().keys().cloned());
+        let follow = |name: String| async move { drop(self.follow(&name).await) };
+        let mut all = stream::iter(names).for_each_concurrent(RESUMES_MAX, follow);
+        tokio::select! {
+            () = &mut all => return,
+            () = overdue => self.is_overdue.send_replace(true),
+        };
+        all.await;
+    }
+
+    /// Drops the sets that still come from the saved copy.
+    pub(in crate::serve) fn forget_saved(&self) {
+        self.lock().retain(|_, (followed, _)| !followed.latest.borrow().is_saved);
+    }
+
+    /// The sets that the agent's user may read.
+    pub(in crate::serve) fn snapshots(&self) -> BTreeMap<String, Snapshot> {
+        let all = self.lock();
+        let snapshots = all.iter().map(|(name, (followed, _))| (name.clone(), followed.snapshot()));
+        snapshots.filter(|(_, snapshot)| !snapshot.latest.is_denied).collect()
     }
 
     /// Waits a moment until the copy shows the set as it is now, so that a caller finds its own change in its next read.
@@ -92,8 +186,16 @@ impl Sets {
     fn find(&self, name: &str) -> Option<Arc<Followed>> {
         let mut all = self.lock();
         let (followed, asked_at) = all.get_mut(name)?;
+        if matches!(*followed.latest.borrow(), Latest { is_saved: true, is_denied: true, .. }) {
+            all.remove(name);
+            return None;
+        }
         *asked_at = Instant::now();
         Some(Arc::clone(followed))
+    }
+
+    fn offered(&self) -> MutexGuard<'_, BTreeMap<String, Snapshot>> {
+        self.offered.lock().expect("nothing panics while it is locked")
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, (Arc<Followed>, Instant)>> {
@@ -102,25 +204,46 @@ impl Sets {
 }
 
 impl Followed {
-    fn start(mut reader: Reader, any: watch::Sender<i64>) -> Followed {
+    fn start(mut reader: Reader, index: i64, has_keys: bool, any: watch::Sender<i64>) -> Followed {
         let mut task = JoinSet::new();
         let mut old = reader.latest();
-        let (sender, index) = watch::channel(old.changed_at);
+        let (sender, index) = watch::channel(index);
         let latest = reader.subscribe();
         task.spawn(async move {
             loop {
                 reader.changed().await;
                 let new = reader.latest();
                 if !new.has_same_content(&old) || exists(&new) != exists(&old) {
-                    // The end of an override leaves no revision in the set.
-                    let index = if new.changed_at > *sender.borrow() { new.changed_at } else { new.revision };
+                    let index = next_index(*sender.borrow(), &new);
                     sender.send_replace(index);
                     any.send_modify(|any| *any = index.max(*any));
                 }
                 old = new;
             }
         });
-        Followed { latest, index, has_keys: AtomicBool::new(false), _task: task }
+        Followed { latest, index, has_keys: AtomicBool::new(has_keys), _task: task }
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let index = *self.index.borrow();
+        Snapshot {
+            index,
+            latest: self.latest.borrow().clone(),
+            has_keys: self.has_keys.load(Ordering::Relaxed),
+        }
+    }
+}
+
+/// The index after a change of the items.
+fn next_index(old: i64, new: &Latest) -> i64 {
+    if new.changed_at > old {
+        new.changed_at
+    } else if new.problem().is_some() || new.revision == old {
+        // The agent has ended an override by itself, now or before.
+        old + 1
+    } else {
+        // The end of an override leaves no revision in the set.
+        new.revision
     }
 }
 

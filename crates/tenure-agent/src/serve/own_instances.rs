@@ -1,0 +1,115 @@
+//! Corrects the agent's copy of the service list where the agent knows its own instances better than the cluster. It *pins* them: the copy
+//! then shows them with the current results of their checks.
+//!
+//! During an outage, all own instances are pinned. Otherwise, only those are that fail while the cluster still lists them as healthy.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, sleep},
+};
+
+use super::{
+    context::Context,
+    copies::catalog::Scope,
+    local::{OwnInstance, split_id},
+};
+use crate::services::{Change, Instance};
+
+/// The cluster gets this time to show a failure. Responses wait for the copy, and should mean that the cluster has the change.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// After an outage, the cluster lists the instances as late or not at all. They stay pinned this long, while they register again.
+const CATCH_UP_TIME: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Phase {
+    Connected,
+    CutOff,
+    CatchingUp { until: Instant },
+}
+
+pub(super) async fn run(agent: Arc<Context>) {
+    let mut changes = agent.local.check_changes.subscribe();
+    let mut list_changes = agent.catalog.subscribe(Scope::Everything);
+    let mut node_changes = agent.local.node_checks();
+    let mut phase = Phase::Connected;
+    let mut failures = BTreeSet::new();
+    agent.catalog.until_started().await;
+    changes.mark_changed();
+    loop {
+        let before = phase;
+        phase = next_phase(&agent, before);
+        let has_own_changes =
+            changes.borrow_and_update().has_changed() | node_changes.borrow_and_update().has_changed();
+        let has_list_changes = list_changes.index.borrow_and_update().has_changed();
+        if has_own_changes || has_list_changes || phase != before || !failures.is_empty() {
+            failures = update(&agent, phase, &failures).await;
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+fn next_phase(agent: &Context, phase: Phase) -> Phase {
+    let is_cut_off = agent.leader_poll.failure().is_some_and(|problem| problem.is_unavailable());
+    match phase {
+        _ if is_cut_off || agent.catalog.is_outdated() => Phase::CutOff,
+        Phase::CutOff => Phase::CatchingUp { until: Instant::now() + CATCH_UP_TIME },
+        Phase::CatchingUp { until } if Instant::now() < until => phase,
+        _ => Phase::Connected,
+    }
+}
+
+/// Returns the failing instances that the cluster lists as healthy. It pins those that are in `earlier` too.
+async fn update(agent: &Context, phase: Phase, earlier: &BTreeSet<OwnInstance>) -> BTreeSet<OwnInstance> {
+    if phase == Phase::CutOff {
+        pin_all(agent).await;
+        return BTreeSet::new();
+    }
+    agent.nodes.pin_own(phase != Phase::Connected);
+    let mut failures = BTreeSet::from_iter(agent.local.failing());
+    failures.retain(|name| agent.catalog.list().reads_healthy(name));
+    // For each instance, whether it must be pinned from now on.
+    let mut names = BTreeMap::new();
+    names.extend(agent.catalog.list().pinned().map(|name| (name.clone(), phase != Phase::Connected)));
+    names.extend(failures.intersection(earlier).map(|name| (name.clone(), true)));
+    for (name, is_pinned) in names {
+        if is_pinned {
+            pin(agent, &name);
+        } else {
+            agent.catalog.list().unpin(&name);
+        }
+        consume_budget().await;
+    }
+    failures
+}
+
+/// Pins the agent's node, the instances that it has, and those that the copy lists for its node.
+pub(super) async fn pin_all(agent: &Context) {
+    agent.nodes.pin_own(true);
+    let is_of_node = |one: &&Instance| split_id(&one.id).1 == Some(&agent.local.node.name);
+    let mut names = BTreeSet::from_iter(agent.local.all_own());
+    names.extend(agent.catalog.list().instances().filter(is_of_node).map(OwnInstance::of));
+    for name in names {
+        pin(agent, &name);
+        consume_budget().await;
+    }
+}
+
+fn pin(agent: &Context, name: &OwnInstance) {
+    let Some(fingerprint) = agent.local.fingerprint(name) else { return agent.catalog.list().unpin(name) };
+    if agent.catalog.list().fingerprint(name) == Some(fingerprint) {
+        return;
+    }
+    let own = agent.local.as_listed(name);
+    let mut list = agent.catalog.list();
+    let removal = || Some(Change::removal(list.instance(&name.service, &name.id)?.instance.clone()));
+    if let Some(own) = own.or_else(removal) {
+        list.pin(own, fingerprint);
+    }
+}

@@ -1,0 +1,80 @@
+//! At the start of the agent, reads all that the saved copy has from the cluster again. If the cluster does not answer in time, it puts the
+//! saved data into the agent's copies in memory. So a normal restart serves no old data.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    clock::Clock,
+    folder::{Folder, NODES, SERVERS, SERVICES, set_file},
+    manifest::Manifest,
+    records::{SavedInstance, SavedSet},
+};
+use crate::serve::{
+    context::Context,
+    copies::catalog::{Coverage, List, OUTDATED_AFTER},
+    own_instances,
+};
+
+/// The cluster gets this time to show that it is available. Resolvers commonly give up after 2 s.
+const CONTACT_WAIT: Duration = Duration::from_secs(1);
+
+/// An available cluster gets this time to send the data.
+const READ_WAIT: Duration = Duration::from_secs(4);
+
+pub(super) async fn offer_sets(agent: &Context, folder: &Folder, clock: Clock, found: &Manifest) {
+    for (name, ms) in &found.sets {
+        let confirmed_at = confirmed_at(clock, *ms);
+        let convert = move |saved: SavedSet| saved.into_snapshot(confirmed_at, clock);
+        if let Some(snapshot) = folder.read(&set_file(name), convert).await.and_then(|mut all| all.pop()) {
+            agent.sets.offer(name, snapshot);
+        }
+    }
+}
+
+pub(super) async fn run(agent: &Context, folder: &Folder, clock: Clock, found: Option<&Manifest>) {
+    let saved = found.iter().flat_map(|found| &found.services);
+    let coverage = saved.map(|(service, ms)| (service.clone(), confirmed_at(clock, *ms))).collect();
+    tokio::join!(catalog(agent, folder, coverage), agent.sets.resume(until_overdue(agent)));
+}
+
+async fn catalog(agent: &Context, folder: &Folder, coverage: Coverage) {
+    let services = Vec::from_iter(coverage.keys().map(Option::as_deref).chain([None]));
+    let reads = Vec::from_iter(services.into_iter().map(|service| agent.catalog.confirmed_at(service)));
+    let is_needed = tokio::select! {
+        results = join_all(reads) => results.into_iter().any(|one| one.is_err_and(|why| why.is_unavailable())),
+        () = until_overdue(agent) => true,
+    };
+    if is_needed
+        && !coverage.is_empty()
+        && let Some(instances) = folder.read(SERVICES, |saved: SavedInstance| Ok(saved.into_change())).await
+    {
+        tracing::info!("the cluster has not answered; serving the saved copy until it does");
+        agent.nodes.restore(folder.read(NODES, Ok).await.unwrap_or_default());
+        if agent.settings.like_consul {
+            let servers = folder.read(SERVERS, |saved: SavedInstance| Ok(saved.into_change())).await;
+            agent.servers.restore(List::of(servers.unwrap_or_default()).shared(None));
+        }
+        agent.catalog.restore(coverage, instances);
+    }
+    if is_needed {
+        // The saved health of the agent's own instances must never be served.
+        own_instances::pin_all(agent).await;
+    }
+    agent.catalog.finish_start();
+}
+
+async fn until_overdue(agent: &Context) {
+    match timeout(CONTACT_WAIT, agent.leader_poll.leader()).await {
+        Err(_) => {}
+        Ok(Err(problem)) if problem.is_unavailable() => {}
+        Ok(_) => sleep(READ_WAIT).await,
+    }
+}
+
+/// Saved data always counts as outdated, so that answers show it even after a quick restart.
+fn confirmed_at(clock: Clock, ms: i64) -> Instant {
+    clock.instant(ms).min(Instant::now() - OUTDATED_AFTER)
+}
