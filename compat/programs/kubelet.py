@@ -164,7 +164,8 @@ class Pod:
             if not source:
                 env[name] = _expand(variable["value"], env)
             elif field := source.get("fieldRef"):
-                env[name] = self.metadata[field["fieldPath"].removeprefix("metadata.")]
+                fields = {**self.metadata, "status.podIP": self.address}
+                env[name] = fields[field["fieldPath"].removeprefix("metadata.")]
             elif key := source.get("secretKeyRef"):
                 env[name] = base64.b64decode(self._get("secrets", key["name"])["data"][key["key"]]).decode()
             elif config_map := self._get("configmaps", source["configMapKeyRef"]["name"]):

@@ -122,6 +122,9 @@ def test_an_upgrade_without_changes_renders_the_same_objects():
         ("storage.size=8", "/storage/size"),
         ("podSecurityContext.runAsUser=0", "/podSecurityContext/runAsUser"),
         ("agent.checkNetworks={pods}", "/agent/checkNetworks/0"),
+        ("agent.criticalAfter=45", "/agent/criticalAfter"),
+        ("agent.criticalAfter=0s", "/agent/criticalAfter"),
+        ("agent.likeConsul=yes", "/agent/likeConsul"),
         ("agent.tokenSecret=", "set agent.tokenSecret"),
         ("agent.tlsSecret=", "set agent.tlsSecret"),
         ("agent.login.certificateSecret=", "set agent.login.certificateSecret"),
@@ -193,11 +196,26 @@ def test_extensions_reach_their_pods():
     assert spread["whenUnsatisfiable"] == "DoNotSchedule"
 
 
-def test_the_spare_agent_does_not_act_as_the_main_agent():
-    objects = rendered(full_values(), "--set=agent.extraArgs={--services=/etc/web,--node=n,--grace=1m}")
-    main, spare = (
+def agent_args(*flags):
+    """Of the main agent and the spare."""
+    objects = rendered(full_values(), *flags)
+    return [
         objects["Deployment", name]["spec"]["template"]["spec"]["containers"][0]["args"] for name in ("tenure-agent", "tenure-agent-spare")
-    )
+    ]
+
+
+def test_critical_after_and_like_consul_reach_both_agents():
+    changed = agent_args("--set=agent.criticalAfter=45s,agent.likeConsul=true")
+    main, spare = (set(new) ^ set(old) for new, old in zip(changed, agent_args(), strict=True))
+    assert main == {"--critical-after=45s", "--like-consul"} and spare == {*main, "--leave-on-terminate"}
+
+
+def test_reused_values_may_lack_critical_after_and_like_consul():
+    assert render(full_values(), "--set=agent.criticalAfter=null,agent.likeConsul=null") == render(full_values())
+
+
+def test_the_spare_agent_does_not_act_as_the_main_agent():
+    main, spare = agent_args("--set=agent.extraArgs={--services=/etc/web,--node=n,--grace=1m}")
     assert set(main) - set(spare) == {"--node=tenure-agent", "--node=n", "--services=/etc/web"} and "--grace=1m" in spare
 
 

@@ -14,9 +14,9 @@ from waiting import wait_for
 
 
 @pytest.fixture
-def token(plane, kubelet):
-    """Installs the release, and returns curl's options for the admin token."""
-    install(plane, agent={**full_values()["agent"], "dns": True})
+def token(plane, kubelet, request):
+    """Installs the release, and returns curl's options for the admin token. Its parameter has more values for the agent."""
+    install(plane, agent={**full_values()["agent"], "dns": True, **getattr(request, "param", {})})
     return ["--header", "Tenure-Token: " + plane.sh(*blocks("The console", AGENT))]
 
 
@@ -111,3 +111,35 @@ def test_a_dead_node_takes_neither_the_api_nor_dns_nor_the_registrations(plane, 
 
     plane.sh(*blocks("Give up the volume", AGENT))
     assert registered(plane, kubelet, token) == []
+
+
+SOONER = yaml.safe_load(blocks("Make instances critical sooner", AGENT)[0])["agent"]
+
+
+@pytest.mark.parametrize("token", [{**SOONER, "likeConsul": True}], ids=["like_consul"], indirect=True)
+def test_replaced_pods_leave_no_nodes_and_a_dead_agent_has_critical_instances(plane, kubelet, token, web):
+    def get(path):
+        return json.loads(curl(plane, agent_pod(kubelet, "spare").address, f"/v1/{path}", *token))
+
+    def has_only_current_nodes():
+        spare = agent_pod(kubelet, "spare")
+        nodes = {node["Node"]: node["Address"] for node in get("catalog/nodes") if node["Node"].startswith("tenure-agent")}
+        return nodes == {"tenure-agent": agent_pod(kubelet).address, spare.metadata["name"]: spare.address}
+
+    plane.sh(*blocks("Programs for Consul", AGENT))
+    wait_for("both nodes", has_only_current_nodes)
+    node_id = get("catalog/node/tenure-agent")["Node"]["ID"]
+    plane.sh(*blocks("Restart", AGENT))
+    wait_for("the nodes of the new pods", has_only_current_nodes)
+    assert get("catalog/node/tenure-agent")["Node"]["ID"] == node_id
+    wait_for("the check to pass", lambda: get("health/service/web?passing"))
+
+    (instance,) = (lease for lease in tenure(plane, "lease ls") if lease["ttl_ms"] < 60_000)
+    assert instance["ttl_ms"] + instance["grace_ms"] > 15 * 60_000
+    agent_pod(kubelet).kill_node()
+    wait_for("the instance to turn critical", lambda: not get("health/service/web?passing"))
+    assert len(get("health/service/web")) == 1
+
+    plane.sh(*blocks("Give up the volume", AGENT))
+    wait_for("the node of the agent without a volume", has_only_current_nodes)
+    assert get("catalog/node/tenure-agent")["Node"]["ID"] != node_id

@@ -108,3 +108,10 @@ test('the sessions token shows the sessions of a user', async (t) => {
   await see(page, shop.session.id.slice(0, 12));
   await gone(page.getByText('Not connected'));
 });
+
+test('joined tokens show the pages of each', async (t) => {
+  const page = await open(t, agent.as('read,sessions'), 'sessions?user=alice');
+  await see(page, shop.session.id.slice(0, 12));
+  await gone(page.getByText('read-only'));
+  await visit(page, ['locks', 'locks/orders']);
+});

@@ -83,6 +83,6 @@
  *   quota_warning: ?QuotaWarning, alarms: string[], leases: ?{active: number, pending: number, late: number, waiting: number},
  *   totals: ?{granted: number, expired: number, revoked: number, renewed?: number}}} Summary
  */
-/** @typedef {{role: ?string, node?: string, version?: string}} Agent */
+/** @typedef {{role: ?string, roles?: string[], node?: string, version?: string}} Agent */
 
 export {};

@@ -37,4 +37,4 @@ export const isEtcd = () => summary().data?.is_tenure === false;
 export const isLimited = () => !isEtcd() && summary().data?.leases === null;
 
 /** Whether the token allows an action. The agent checks it again. @param {string} [role] One that is enough, besides `admin`. */
-export const may = (role) => ['admin', role].includes(agent().data?.role ?? '');
+export const may = (role) => (agent().data?.roles ?? []).some((own) => own === 'admin' || own === role);

@@ -106,7 +106,7 @@ export function frame(view, page, redraw) {
         'div.top',
         { 'data-key': 'top', role: 'search' },
         filter(new View(href('search', { q: view.page === 'search' && view.text('q') })), 'q', t('Search names or IDs')),
-        who?.role === 'read' && badge('plain', t('read-only')),
+        who?.roles?.join() === 'read' && badge('plain', t('read-only')),
         who?.role && (outage ? h('span.connection.bad', { role: 'status' }, outage.title) : connection(Boolean(stale))),
       ),
       outage && outageBox(outage),

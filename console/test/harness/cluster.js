@@ -141,7 +141,7 @@ export class Cluster {
     const origin = `http://127.0.0.1:${port}`;
     await until('the agent', async () => (await fetch(`${origin}/health`)).ok);
     const token = (role) => readFileSync(join(state, 'tokens', role), 'utf8').trim();
-    const as = (role) => ({ url: `${origin}/ui/#token=${token(role)}` });
+    const as = (role) => ({ url: `${origin}/ui/#token=${role.split(',').map(token).join()}` });
     return Object.assign(agent, { origin, token, as }, as('admin'));
   }
 

@@ -83,7 +83,12 @@ pub(super) async fn bind(
             }
         };
         let checks_host = tls.is_none() && matches!(socket, Socket::Tcp(_));
-        let policy = ListenerPolicy { is_local, is_open: is_local && !settings.requires_tokens, checks_host };
+        let policy = ListenerPolicy {
+            is_local,
+            is_open: is_local && !settings.requires_tokens,
+            checks_host,
+            refuses_partial_answers: settings.like_consul,
+        };
         listeners.push(Listener { url, policy, socket, tls });
     }
     Ok(listeners)

@@ -1,6 +1,8 @@
-//! Loads or creates the secret tokens with which HTTP callers authenticate to the agent. There is one token for each role.
+//! Loads or creates the secret tokens with which HTTP callers authenticate to the agent. There is one token for each role. A caller
+//! gets several roles by joining their tokens with commas.
 
 use std::{
+    collections::{HashMap, VecDeque},
     fmt, fs,
     path::{Path, PathBuf},
 };
@@ -39,37 +41,76 @@ impl fmt::Display for Role {
     }
 }
 
-/// In the order of [`Role::ALL`], each with its hash.
-pub(super) struct Tokens(Vec<(String, [u8; 32])>);
+/// The roles of a caller.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Roles(u8);
+
+impl Roles {
+    pub(super) fn with(self, role: Role) -> Roles {
+        Roles(self.0 | 1 << role as u8)
+    }
+
+    pub(super) fn contains(self, role: Role) -> bool {
+        self.with(role) == self
+    }
+
+    /// `admin` comes first.
+    pub(super) fn names(self) -> Vec<String> {
+        let mut roles = Role::ALL;
+        roles.sort_by_key(|role| *role != Role::Admin);
+        roles.iter().filter(|role| self.contains(**role)).map(Role::to_string).collect()
+    }
+}
+
+pub(super) struct Tokens {
+    /// In the order of [`Role::ALL`].
+    texts: Vec<String>,
+    /// The hashes of the 325 ways to join distinct tokens. The caller's text cannot be split instead: a token may contain commas.
+    accepted: HashMap<[u8; 32], Roles>,
+}
 
 impl Tokens {
     /// The error is a sentence for the user.
     pub(super) fn load(dir: &StateDir, given: &[(Role, PathBuf)]) -> Result<Tokens, String> {
-        let mut tokens = Tokens(Vec::new());
+        let mut texts = Vec::new();
         for role in Role::ALL {
             let path = match given.iter().find(|(of, _)| *of == role) {
                 Some((_, path)) => path.clone(),
                 None => dir.create_once(&format!("tokens/{role}"), &format!("{}\n", Token::random()))?,
             };
             let text = read(&path).map_err(|why| format!("the {role} token in {}: {why}", path.display()))?;
-            if let Some(other) = tokens.role(text.as_bytes()) {
-                return Err(format!("the {other} token and the {role} token must differ"));
+            if let Some(other) = texts.iter().position(|other| *other == text) {
+                return Err(format!("the {} token and the {role} token must differ", Role::ALL[other]));
             }
-            let hash = Sha256::digest(&text).into();
-            tokens.0.push((text, hash));
+            texts.push(text);
         }
-        Ok(tokens)
+        Ok(Tokens { accepted: combinations(&texts), texts })
     }
 
-    /// The role of a token. It compares hashes, so its duration reveals nothing about the tokens.
-    pub(super) fn role(&self, token: &[u8]) -> Option<Role> {
+    /// The roles of a token, or of joined tokens. It looks up one hash of the whole text, so its duration reveals nothing about the
+    /// tokens, or about which part is wrong.
+    pub(super) fn roles(&self, token: &[u8]) -> Option<Roles> {
         let hash: [u8; 32] = Sha256::digest(token).into();
-        self.0.iter().position(|(_, known)| *known == hash).map(|place| Role::ALL[place])
+        self.accepted.get(&hash).copied()
     }
 
     pub(super) fn text(&self, role: Role) -> &str {
-        &self.0[role as usize].0
+        &self.texts[role as usize]
     }
+}
+
+/// If two combinations have the same text, the one with fewer tokens counts.
+fn combinations(texts: &[String]) -> HashMap<[u8; 32], Roles> {
+    let mut accepted = HashMap::new();
+    let mut prefixes = VecDeque::from([(Sha256::new(), Roles::default())]);
+    while let Some((prefix, roles)) = prefixes.pop_front() {
+        for (role, text) in Role::ALL.into_iter().zip(texts).filter(|(role, _)| !roles.contains(*role)) {
+            let joined = prefix.clone().chain_update(text);
+            accepted.entry(joined.clone().finalize().into()).or_insert(roles.with(role));
+            prefixes.push_back((joined.chain_update(","), roles.with(role)));
+        }
+    }
+    accepted
 }
 
 fn read(path: &Path) -> Result<String, String> {

@@ -10,6 +10,7 @@ mod events_service;
 mod explain;
 mod failover;
 mod faults;
+mod fleet;
 mod hung_disks;
 mod leases;
 mod locks;

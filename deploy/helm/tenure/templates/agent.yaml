@@ -57,6 +57,16 @@ spec:
             - --state-dir=/var/lib/tenure/agent
             - --listen={{ $everywhere }}:8500
             - --ttl={{ $agent.ttl }}
+            {{- with $agent.criticalAfter }}
+            - --critical-after={{ . }}
+            {{- end }}
+            {{- if $agent.likeConsul }}
+            - --like-consul
+            {{- if not $isMain }}
+            # Each pod of the spare is a new node, which would stay listed as failed.
+            - --leave-on-terminate
+            {{- end }}
+            {{- end }}
             {{- range list "admin" "read" "app" "sessions" }}
             - --{{ . }}-token-file=/etc/tenure/tokens/{{ . }}
             {{- end }}
@@ -91,6 +101,10 @@ spec:
             {{- end }}
           env:
             {{- include "tenure.clientEnv" $client | nindent 12 }}
+            {{- if and $agent.likeConsul (not (toJson $agent.extraEnv | contains (quote "TENURE_AGENT_ADDRESS"))) }}
+            # An agent that starts before the members cannot find out its address.
+            - {name: TENURE_AGENT_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            {{- end }}
             {{- range $agent.extraEnv }}
             {{- if or $isMain (ne .name "TENURE_AGENT_NODE") }}
             - {{ toJson . }}

@@ -10,7 +10,7 @@ use hyper::{
 
 use crate::serve::{
     problem::{Problem, Result},
-    tokens::{Role, Tokens},
+    tokens::{Role, Roles, Tokens},
 };
 
 /// What a route needs.
@@ -19,7 +19,7 @@ pub(in crate::serve) enum Need {
     Nothing,
     /// The route checks the token of a web session itself. Proxies forward the headers of other websites to it.
     SessionToken,
-    /// Callers on this machine need no token, but then get no metadata and no output of checks.
+    /// Callers on this machine need no token, except for metadata and the output of checks; see [`Caller::sees`].
     ServiceLists,
     /// The read token or the app token.
     Find,
@@ -41,22 +41,49 @@ pub(in crate::serve) struct ListenerPolicy {
     pub(in crate::serve) is_open: bool,
     /// A website could point its own name to this address. With TLS or a Unix socket, that does not help it.
     pub(in crate::serve) checks_host: bool,
+    /// See [`Caller::sees`].
+    pub(in crate::serve) refuses_partial_answers: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(in crate::serve) struct Caller {
-    pub(in crate::serve) role: Option<Role>,
+    pub(in crate::serve) roles: Roles,
+    has_unknown_token: bool,
     is_local: bool,
+    refuses_partial_answers: bool,
 }
 
 impl Caller {
     pub(in crate::serve) fn may(self, need: Need) -> bool {
-        match (need, self.role) {
-            (Need::Nothing | Need::SessionToken, _) | (_, Some(Role::Admin)) => true,
-            (Need::ServiceLists, _) => self.is_local || self.may(Need::Find),
-            (_, Some(role)) => need.roles().contains(&role),
-            (_, None) => false,
+        match need {
+            Need::Nothing | Need::SessionToken => true,
+            Need::ServiceLists if self.is_local => true,
+            _ => need.roles().iter().chain([&Role::Admin]).any(|role| self.roles.contains(*role)),
         }
+    }
+
+    pub(in crate::serve) fn require(self, need: Need) -> Result<()> {
+        if self.may(need) { Ok(()) } else { Err(self.refusal(need)) }
+    }
+
+    /// Whether an answer includes the part that has this need. With `--like-consul`, the request fails instead of omitting the part.
+    pub(in crate::serve) fn sees(self, need: Need) -> Result<bool> {
+        if self.refuses_partial_answers {
+            self.require(need)?;
+        }
+        Ok(self.may(need))
+    }
+
+    fn refusal(self, need: Need) -> Problem {
+        let needed: Vec<_> = need.roles().iter().chain([&Role::Admin]).map(Role::to_string).collect();
+        let needed = format!("this request needs the agent's {} token", needed.join(" or "));
+        Problem::forbidden(match &self.roles.names()[..] {
+            [] if self.has_unknown_token => format!("permission denied: the token is unknown; {needed}"),
+            [] => format!(
+                "permission denied: {needed} in the header Tenure-Token or X-Consul-Token. By default, tokens are in STATE_DIR/tokens"
+            ),
+            names => format!("permission denied: {needed}, not the {} token", names.join(" or ")),
+        })
     }
 }
 
@@ -82,21 +109,18 @@ pub(in crate::serve) fn authorize(
     tokens: &Tokens,
 ) -> Result<Caller> {
     let token = token(headers, need);
-    let known = token.and_then(|token| tokens.role(token));
-    let caller = Caller { role: known.or(policy.is_open.then_some(Role::Admin)), is_local: policy.is_local };
-    let is_unknown = token.is_some() && caller.role.is_none();
-    if caller.may(need) && !(is_unknown && need == Need::ServiceLists) {
-        return Ok(caller);
+    let known = token.and_then(|token| tokens.roles(token));
+    let roles = known.or(policy.is_open.then(|| Roles::default().with(Role::Admin)));
+    let caller = Caller {
+        roles: roles.unwrap_or_default(),
+        has_unknown_token: token.is_some() && roles.is_none(),
+        is_local: policy.is_local,
+        refuses_partial_answers: policy.refuses_partial_answers,
+    };
+    if caller.has_unknown_token && need == Need::ServiceLists {
+        return Err(caller.refusal(need));
     }
-    let needed: Vec<_> = need.roles().iter().chain([&Role::Admin]).map(Role::to_string).collect();
-    let needed = format!("this request needs the agent's {} token", needed.join(" or "));
-    Err(Problem::forbidden(match known {
-        Some(role) => format!("permission denied: {needed}, not the {role} token"),
-        None if is_unknown => format!("permission denied: the token is unknown; {needed}"),
-        None => format!(
-            "permission denied: {needed} in the header Tenure-Token or X-Consul-Token. By default, tokens are in STATE_DIR/tokens"
-        ),
-    }))
+    caller.require(need).map(|()| caller)
 }
 
 /// On the routes of web sessions, `Authorization` belongs to the session.
@@ -161,7 +185,12 @@ mod tests {
     fn passes(need: Need, headers: &[(&'static str, &'static str)]) -> bool {
         let header =
             |(name, value): &(&str, &str)| (name.parse().expect("valid"), value.parse().expect("valid"));
-        let policy = ListenerPolicy { is_local: true, is_open: true, checks_host: true };
+        let policy = ListenerPolicy {
+            is_local: true,
+            is_open: true,
+            checks_host: true,
+            refuses_partial_answers: false,
+        };
         check_site(&headers.iter().map(header).collect(), need, policy, &["node-1".to_owned()]).is_ok()
     }
 
@@ -191,7 +220,11 @@ mod tests {
 
     #[test]
     fn only_callers_on_this_machine_list_services_without_a_token() {
-        let may = |role, is_local| Caller { role, is_local }.may(Need::ServiceLists);
+        let may = |role: Option<Role>, is_local| {
+            let roles = role.into_iter().fold(Roles::default(), Roles::with);
+            Caller { roles, has_unknown_token: false, is_local, refuses_partial_answers: false }
+                .may(Need::ServiceLists)
+        };
         assert!(may(None, true) && may(Some(Role::App), false) && may(Some(Role::Read), false));
         assert!(!may(None, false) && !may(Some(Role::Sessions), false));
     }

@@ -1,4 +1,4 @@
-//! Configuration sets as Consul's keys during an outage.
+//! Configuration sets as Consul's keys: their folders, and outages.
 
 use serde_json::json;
 use tenure_agent::config;
@@ -34,5 +34,38 @@ fn sets_need_neither_the_cluster_nor_a_permission_for_other_keys() {
         cluster.kill("m1");
         assert_eq!(statuses(&agents[1]).await, [200, 200, 404, 404, 404]);
         assert_eq!(agents[1].get("/v1/kv/config/web/?recurse").await.status, 500);
+    });
+}
+
+#[test]
+fn a_folder_of_a_set_is_listed_by_its_prefix() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let db =
+            json!({"url": "pg", "pool": {"size": 5}, "pool/size": 6, "hosts": [{"port": 1}], "r/w": true});
+        agent.put("/api/v1/config/shop", json!({"db": db, "dbx": 1, "a/b.c": 2, "a": {"d": 3}})).await.ok();
+        let get = async |path: &str| agent.get(&format!("/v1/kv/config/shop/{path}")).await;
+        for (path, names) in [
+            ("db/?keys", &["db/hosts[0]/port", "db/pool/size", "db/r/w", "db/url"][..]),
+            ("db/?keys&separator=/", &["db/hosts[0]/", "db/pool/", "db/r/", "db/url"]),
+            ("db/u?keys", &["db/url"]),
+            ("db.u?keys", &["db.url"]),
+            ("a/?keys", &["a/b.c"]),
+        ] {
+            let keys: Vec<_> = names.iter().map(|name| format!("config/shop/{name}")).collect();
+            assert_eq!(get(path).await.json(), json!(keys), "{path}");
+        }
+        for entry in get("db/?recurse").await.json().as_array().unwrap() {
+            assert_eq!(
+                agent.get(&format!("/v1/kv/{}", entry["Key"].as_str().unwrap())).await.json()[0],
+                *entry
+            );
+        }
+        assert_eq!(get("db/url/?keys").await.status, 404);
+
+        let blocked = agent.block("/v1/kv/config/shop/db/?keys").await;
+        agent.put("/api/v1/config/shop", json!({"db": {"user": "ann"}})).await.ok();
+        assert_eq!(blocked.reply().await.json(), json!(["config/shop/db/user"]));
     });
 }

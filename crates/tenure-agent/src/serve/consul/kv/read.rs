@@ -28,7 +28,7 @@ use crate::{
         context::Context,
         copies::sets::{Followed, exists},
         http::{
-            access::Need,
+            access::{Caller, Need},
             call::{Builder, Call, Response, content, encode, json},
         },
         problem::{Problem, Result},
@@ -40,6 +40,7 @@ const SET_READS_MAX: usize = 16;
 
 struct Query<'a> {
     agent: &'a Context,
+    caller: Caller,
     read: Read,
     selection: Selection<'a>,
     is_raw: bool,
@@ -74,7 +75,8 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
             "permission denied: keys outside of configuration sets need the agent's kv or admin token",
         ));
     }
-    let mut query = Query { agent: &call.agent, read, selection, is_raw, sees_keys, near: None };
+    let mut query =
+        Query { agent: &call.agent, caller: call.caller, read, selection, is_raw, sees_keys, near: None };
     if let Some((name, is_inside)) = sets::name(selection.path()) {
         match Box::pin(call.agent.sets.follow(name)).await {
             Err(problem) if problem.is_forbidden() && !is_inside => {}
@@ -85,16 +87,22 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
             }
         }
     }
+    call.caller.sees(Need::Kv)?;
     query.in_cluster().await.map_err(retryable)
 }
 
 impl Query<'_> {
     async fn near_set(&self, name: &str, followed: &Followed, is_inside: bool) -> Result<Response> {
         let is_set = || is_inside && exists(&followed.latest.borrow());
+        // Only the folder of a set has no ordinary keys. A consistent read may find a set that the copy still lacks.
+        if !(is_set() || is_inside && self.read.is_consistent) {
+            self.caller.sees(Need::Kv)?;
+        }
         let needs_cluster = self.sees_keys || !is_inside && self.selection.is_list();
         // During an outage, the copy answers unless it is known to be incomplete.
         let copy_suffices = || !self.read.is_consistent && !followed.has_keys.load(Ordering::Relaxed);
-        if needs_cluster && !is_set() && !(copy_suffices() && self.agent.leader_poll.failure().is_some()) {
+        let is_cut_off = || self.agent.leader_poll.failure().is_some() || followed.latest.borrow().is_saved;
+        if needs_cluster && !is_set() && !(copy_suffices() && is_cut_off()) {
             match self.in_cluster().await {
                 Err(problem) if problem.is_forbidden() || problem.is_unavailable() && copy_suffices() => {}
                 Ok(_) if is_set() => {}
@@ -113,6 +121,9 @@ impl Query<'_> {
         let mut shown = Shown::copy(self.agent, name, followed);
         if self.read.is_consistent {
             shown = Shown::read(self.agent, name, Some(shown)).await?;
+        }
+        if !shown.exists {
+            self.caller.sees(Need::Kv)?;
         }
         Ok(with_index(
             self.respond(shown.entries(self.selection)).await?,

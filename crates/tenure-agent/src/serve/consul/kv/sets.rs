@@ -1,4 +1,5 @@
-//! Configuration sets as Consul's keys. The item `log.level` of the set `shop` is `config/shop/log.level`.
+//! Configuration sets as Consul's keys. The item `log.level` of the set `shop` is `config/shop/log.level`. A request that
+//! names the folder `config/shop/log/` finds it as `config/shop/log/level`.
 //!
 //! While a set exists, it hides the ordinary keys in its folder, and nobody can write there.
 
@@ -114,18 +115,16 @@ impl Shown {
             let Some(item) = key.strip_prefix(&folder) else { return Vec::new() };
             let dotted = item.replace('/', ".");
             let element = || {
-                let mut all = properties(&self.items, &self.order).into_iter();
-                all.find(|(name, _)| *name == dotted).map(|(_, value)| (value, &self.order))
+                let all = properties(&self.items, &self.order).into_iter();
+                let matching = all.filter(|(name, _)| name.replace('/', ".") == dotted);
+                matching.min_by_key(|(name, _)| *name != dotted).map(|(_, value)| (value, &self.order))
             };
             let named = |name: &str| Some((get(&self.items, name)?, self.order.of_item(&self.items, name)));
             let found =
-                named(item).or_else(|| named(&dotted)).or_else(|| item.contains('[').then(element)?);
+                named(item).or_else(|| named(&dotted)).or_else(|| item.contains(['[', '/']).then(element)?);
             return found.map(|(value, order)| entry(key.to_owned(), value, order)).into_iter().collect();
         }
-        let all = properties(&self.items, &self.order).into_iter();
-        let all = all
-            .map(|(name, value)| (format!("{folder}{name}"), value))
-            .filter(|(key, _)| key.starts_with(path));
+        let all = self.with_prefix(&folder, path).into_iter();
         let mut entries: Vec<_> = all.map(|(key, value)| entry(key, value, &Order::default())).collect();
         if self.order.is_kept() && matches!(selection, Selection::Tree(_)) {
             entries.reverse();
@@ -133,6 +132,28 @@ impl Shown {
             entries.sort_by(|one, other| one.key.cmp(&other.key));
         }
         entries
+    }
+
+    /// The keys that start with the prefix, and their values, the last one first. Slashes stand for dots, unless some names match as
+    /// they are.
+    fn with_prefix(&self, folder: &str, prefix: &str) -> Vec<(String, &Value)> {
+        let all = properties(&self.items, &self.order);
+        let keys = all.iter().map(|(name, value)| (format!("{folder}{name}"), *value));
+        let mut found: Vec<_> = keys.filter(|(key, _)| key.starts_with(prefix)).collect();
+        let Some(start) = prefix.strip_prefix(folder).filter(|start| found.is_empty() && start.contains('/'))
+        else {
+            return found;
+        };
+        let start = start.replace('/', ".");
+        for (name, value) in all {
+            let dotted = name.replace('/', ".");
+            // `a.b/c` and `a.b.c` have the same key, which returns the latter.
+            let is_hidden = dotted != name && get(&self.items, &dotted).is_some();
+            if let Some(rest) = dotted.strip_prefix(&start).filter(|_| !is_hidden) {
+                found.push((format!("{prefix}{}", rest.replace('.', "/")), value));
+            }
+        }
+        found
     }
 }
 

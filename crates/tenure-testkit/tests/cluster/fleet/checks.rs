@@ -1,0 +1,92 @@
+//! Compares what the fleet's agents answer with the faults of the machines, and with each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use tenure_testkit::eventually_within;
+use tokio::time::{Instant, sleep};
+
+use super::machine::{CATCH_UP_TIME, Machine, SPREAD_TIME};
+
+/// With `--like-consul`, it includes the health of the members.
+const ALL_CHECKS: &str = "health/state/any";
+
+/// Runs forever. Panics if an application has a failed instance in its list after the deadline.
+pub(super) async fn check_deadlines(machines: Vec<Rc<Machine>>) {
+    loop {
+        for owner in machines.iter().filter(|machine| !is_healthy(machine)) {
+            for observer in machines.iter().filter(|machine| machine.service == owner.service) {
+                let is_listed = observer.listed.borrow().iter().any(|ids| ids.contains(&owner.host));
+                if let Some(deadline) = observer.deadline_for(owner).filter(|_| is_listed) {
+                    assert!(
+                        Instant::now() <= deadline,
+                        "{} lists {} as healthy, {:?} after the deadline",
+                        observer.host,
+                        owner.host,
+                        deadline.elapsed()
+                    );
+                }
+            }
+        }
+        sleep(SPREAD_TIME / 20).await;
+    }
+}
+
+/// Waits until the agents that are online list exactly the healthy instances, and give the same answers.
+pub(super) async fn wait_for_agreement(machines: &[Rc<Machine>]) {
+    let online: Vec<_> = machines.iter().filter(|machine| machine.is_online()).cloned().collect();
+    eventually_within(CATCH_UP_TIME, "the agents agree", async || {
+        // A comparison is expensive.
+        sleep(SPREAD_TIME / 2).await;
+        online.iter().try_for_each(|observer| compare_list(observer, machines))?;
+        compare_answers(&online).await
+    })
+    .await;
+    tracing::info!("{} agents agree", online.len());
+}
+
+fn compare_list(observer: &Machine, machines: &[Rc<Machine>]) -> Result<(), String> {
+    let healthy =
+        machines.iter().filter(|machine| machine.service == observer.service && is_healthy(machine));
+    let healthy: BTreeSet<_> = healthy.map(|machine| machine.host.clone()).collect();
+    match &*observer.listed.borrow() {
+        Some(listed) if *listed == healthy => Ok(()),
+        listed => {
+            Err(format!("{} lists {listed:?}, but the healthy instances are {healthy:?}", observer.host))
+        }
+    }
+}
+
+/// All agents must have the same indexes. Their bodies depend on `--like-consul`.
+pub(super) async fn compare_answers(machines: &[Rc<Machine>]) -> Result<(), String> {
+    let mut indexes = BTreeMap::new();
+    let mut bodies = BTreeMap::new();
+    for route in ["health/service/NAME", "catalog/services", "catalog/nodes", ALL_CHECKS] {
+        for machine in machines.iter().filter(|one| route != ALL_CHECKS || !one.has_own_view_of_members.get())
+        {
+            let host = &machine.host;
+            let path = format!("/v1/{}", route.replace("NAME", &machine.service));
+            let reply = machine.agent.get(&path).await;
+            if reply.status != 200 {
+                return Err(format!("{host} fails {path}: {reply:?}"));
+            }
+            let (other, body) =
+                bodies.entry((path.clone(), machine.like_consul)).or_insert((host, reply.body.clone()));
+            if *body != reply.body {
+                return Err(format!("{other} and {host} differ in {path}:\n{body:?}\n{:?}", reply.body));
+            }
+            let (other, index) = *indexes.entry(path.clone()).or_insert((host, reply.index()));
+            if index != reply.index() {
+                return Err(format!(
+                    "{other} and {host} differ in the index of {path}: {index} and {}",
+                    reply.index()
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn is_healthy(machine: &Machine) -> bool {
+    machine.is_online() && machine.passes()
+}
