@@ -10,6 +10,7 @@ usage() {
 		  SUITE              a file compat/programs/test_SUITE.py (default: all)
 		  --server etcd      test etcd instead of Tenure, to see whether an expectation is right
 		  --registry consul  test Consul instead of Tenure's agent
+		  --like-consul      start Tenure's agents with this flag
 		  other options      are passed to pytest, such as -k NAME
 
 		environment:
@@ -77,7 +78,16 @@ if runs grpcurl; then provide conda grpcurl=1.9.3; fi
 if runs arm64 boot tooz patroni kubernetes moves guide grpcurl proxies shared_port || [[ "$*" == *--server* ]]; then
 	provide go etcd etcdctl etcdutl
 fi
-if runs consul_command || [[ "$*" == *--registry[\ =]consul* ]]; then provide conda consul=1.7.3; fi
+with_consul=false
+[[ "$*" != *--registry[\ =]consul* ]] || with_consul=true
+if runs consul_command || "$with_consul"; then provide conda consul=1.7.3; fi
+if runs nomad; then
+	# Current Nomad refuses Consul 1.7.3, which is the newest on conda-forge.
+	if "$with_consul"; then provide conda nomad=1.6.3; else provide conda nomad=1.11.3; fi
+fi
+if runs rabbitmq; then provide conda rabbitmq-server=4.2.5 erlang=27.3.4; fi
+if runs prometheus; then provide conda prometheus=2.34.0; fi
+if runs discovery haproxy; then provide debian haproxy; fi
 if runs vault; then provide conda vault=2.0.1; fi
 if runs consul_template; then provide gotool "$root/compat/consul/template"; fi
 if runs npm_consul; then
@@ -86,8 +96,7 @@ if runs npm_consul; then
 	export NODE_PATH
 fi
 if runs discovery; then
-	provide debian haproxy
-	provide conda prometheus=2.34.0 traefik=3.7.1 nginx=1.31.1
+	provide conda traefik=3.7.1 nginx=1.31.1
 elif runs nginx boot; then
 	provide debian nginx
 fi

@@ -159,14 +159,37 @@ func TestConfigurationIsReadAsKeys(t *testing.T) {
 	equal(t, []bool{missing == nil, meta.LastIndex > 0}, []bool{true, true})
 }
 
-// docs/guides/integrations.md lists these differences.
-func TestOnlyConsulHasFiltersAndWritesToConfiguration(t *testing.T) {
-	client := connect(t)
-	_, write := client.KV().Put(&api.KVPair{Key: "config/shop/log.level", Value: []byte("info")}, nil)
-	_, _, filter := client.Health().Service("web", "", false, &api.QueryOptions{Filter: "Service.Port == 1"})
+// docs/reference/consul.md lists this difference.
+func TestOnlyConsulHasWritesToConfiguration(t *testing.T) {
+	_, err := connect(t).KV().Put(&api.KVPair{Key: "config/shop/log.level", Value: []byte("info")}, nil)
 	if *isConsul {
-		check(t, errors.Join(write, filter))
+		check(t, err)
 		return
 	}
-	equal(t, []int{status(t, write), status(t, filter)}, []int{405, 400})
+	equal(t, status(t, err), 405)
+}
+
+// Prometheus passes its filters to these two calls.
+func TestFiltersSelectServicesAndInstances(t *testing.T) {
+	client := connect(t)
+	for _, zone := range []string{"a", "b"} {
+		instance := api.AgentServiceRegistration{Name: "exporter", ID: zone, Tags: []string{"metrics"}, Meta: map[string]string{"zone": zone}}
+		check(t, client.Agent().ServiceRegister(&instance))
+		t.Cleanup(func() { check(t, client.Agent().ServiceDeregister(zone)) })
+	}
+	await(t, client, "exporter", api.HealthPassing, api.HealthPassing)
+
+	options := &api.QueryOptions{AllowStale: true, Filter: `"metrics" in Service.Tags and not Service.Meta.zone == "a"`}
+	entries, _, err := client.Health().ServiceMultipleTags("exporter", nil, false, options)
+	check(t, err)
+	equal(t, len(entries), 1)
+	equal(t, entries[0].Service.ID, "b")
+
+	// Consul 1.7.3 ignores a filter for the list of services.
+	for zone, isListed := range map[string]bool{"a": true, "c": *isConsul} {
+		options.Filter = `ServiceTags contains "metrics" and ServiceMeta.zone == "` + zone + `"`
+		services, _, err := client.Catalog().Services(options)
+		check(t, err)
+		equal(t, services["exporter"] != nil, isListed)
+	}
 }

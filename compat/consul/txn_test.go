@@ -197,18 +197,22 @@ func TestTxnReportsAllErrors(t *testing.T) {
 func TestTxnHasLimits(t *testing.T) {
 	client := connect(t)
 	var ops []op
-	for number := range 64 {
+	limit := 128
+	if *isConsul {
+		limit = 64 // in version 1.7.3
+	}
+	for number := range limit {
 		ops = append(ops, set(fmt.Sprint("limit/", number), "1"))
 	}
-	equal(t, len(commit(t, client, ops...)), 64)
+	equal(t, len(commit(t, client, ops...)), limit)
 
 	for text, ops := range map[string][]op{
-		"too many operations": append(ops, set("limit/64", "1")),
+		"too many operations": append(ops, set("limit/last", "1")),
 		"too large":           {set("limit/large", strings.Repeat("x", 512<<10+1))},
 	} {
 		if _, _, err := transact(client, ops...); err == nil || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %v, want an error with %q", err, text)
 		}
 	}
-	equal(t, len(keys(t, client, "limit/")), 64)
+	equal(t, len(keys(t, client, "limit/")), limit)
 }

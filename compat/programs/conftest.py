@@ -22,12 +22,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--previous-version", choices=VERSIONS, default=VERSIONS[-1], help="the commit of that program")
     parser.addoption("--server", choices=["tenure", "etcd"], default="tenure", help="the server to test")
     parser.addoption("--registry", choices=["tenure", "consul"], default="tenure", help="the agent to test")
+    parser.addoption("--like-consul", action="store_true", help="start Tenure's agents with this flag")
 
 
 @pytest.fixture(scope="session", autouse=True)
 def environment(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFactory) -> None:
     """Puts `tenure` on the PATH, and removes the user's settings, which could lead a client to another server."""
-    prefixes = ("ETCD", "TENURE_", "PATRONI", "PG", "KUBE", "CONSUL", "SPRING", "TRAEFIK", "VAULT", "NOMAD")
+    prefixes = ("ETCD", "TENURE_", "PATRONI", "PG", "KUBE", "CONSUL", "SPRING", "TRAEFIK", "VAULT", "NOMAD", "RABBITMQ", "ERL_")
     for name in list(os.environ):
         if name.startswith(prefixes) or name.lower().endswith("_proxy"):
             del os.environ[name]
@@ -85,9 +86,9 @@ def etcd(processes: Processes) -> Cluster:
 
 
 @pytest.fixture
-def registry(pytestconfig: pytest.Config, processes: Processes, tenure_as_etcd: Path) -> Registry:
+def registry(request: pytest.FixtureRequest, processes: Processes) -> Registry:
     """What `--registry` selects."""
-    return Consul(processes) if pytestconfig.getoption("registry") == "consul" else Tenure(processes, tenure_as_etcd)
+    return Consul(processes) if request.config.getoption("registry") == "consul" else request.getfixturevalue("tenure")
 
 
 @pytest.fixture
@@ -96,11 +97,12 @@ def agent(registry: Registry) -> Agent:
 
 
 @pytest.fixture
-def tenure(pytestconfig: pytest.Config, processes: Processes, tenure_as_etcd: Path) -> Tenure:
+def tenure(request: pytest.FixtureRequest, processes: Processes, tenure_as_etcd: Path) -> Tenure:
     """For tests of features that Consul lacks."""
-    if pytestconfig.getoption("registry") == "consul":
+    if request.config.getoption("registry") == "consul":
         pytest.skip("Consul lacks this feature")
-    return Tenure(processes, tenure_as_etcd)
+    is_like_consul = bool(request.config.getoption("like_consul") or request.node.get_closest_marker("like_consul"))
+    return Tenure(processes, tenure_as_etcd, is_like_consul=is_like_consul)
 
 
 @pytest.fixture

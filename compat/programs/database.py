@@ -3,14 +3,13 @@
 import contextlib
 import json
 import os
-import pwd
 import signal
 import urllib.request
 from typing import Any
 
 from cluster import Cluster
 from ports import free_address
-from processes import run
+from processes import run, unprivileged_owner
 
 LEADER_KEY = "/service/shop/leader"
 TTL_SECONDS = 30
@@ -25,11 +24,7 @@ class Database:
         self._config = self._home / "patroni.yaml"
         self._config.write_text(json.dumps(self._settings(cluster)))
         # PostgreSQL does not run as root.
-        user = pwd.getpwnam("nobody") if os.geteuid() == 0 else None
-        if user:
-            self._home.parent.chmod(0o711)
-            for path in (self._home, self._config):
-                os.chown(path, user.pw_uid, user.pw_gid)
+        user = unprivileged_owner(self._home)
         self.patroni = cluster.processes.start(name, "patroni", self._config, env={"HOME": str(self._home)}, user=user)
 
     def _settings(self, cluster: Cluster) -> dict[str, Any]:

@@ -26,6 +26,17 @@ def run(*command: Word, stdin: str = "") -> str:
     return result.stdout
 
 
+def unprivileged_owner(home: Path) -> pwd.struct_passwd | None:
+    """If we are root, gives a directory and its files to the user `nobody`, and returns that user."""
+    if os.geteuid() != 0:
+        return None
+    user = pwd.getpwnam("nobody")
+    home.parent.chmod(0o711)
+    for path in (home, *home.iterdir()):
+        os.chown(path, user.pw_uid, user.pw_gid)
+    return user
+
+
 @dataclass
 class Process:
     """A background process, which leads its own process group."""

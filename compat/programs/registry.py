@@ -2,7 +2,8 @@
 
 import itertools
 from abc import ABC, abstractmethod
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -37,8 +38,19 @@ class Agent:
         return requests.put(self.url + path, json=body, timeout=DEADLINE_SECONDS)
 
 
+@dataclass(frozen=True)
+class Settings:
+    ttl: str
+    services: Path | None
+    meta: Mapping[str, str]
+    needs_tokens: bool
+
+
 class Registry(ABC):
     """A cluster and its agents."""
+
+    # False only for Tenure without --like-consul.
+    is_like_consul = True
 
     def __init__(self, processes: Processes) -> None:
         self.processes = processes
@@ -46,14 +58,14 @@ class Registry(ABC):
         self.process_of: dict[Agent, Process] = {}
         self.agent = self.add_agent()
 
-    def add_agent(self, ttl: str = "2m", services: Path | None = None) -> Agent:
+    def add_agent(self, ttl: str = "2m", services: Path | None = None, meta: Mapping[str, str] = {}, needs_tokens: bool = False) -> Agent:
         """Tenure notices after `ttl` that the agent is dead. With the agent's default, instances could become late on a busy machine."""
         agent = Agent(f"node-{next(self._numbers)}", free_port(), free_port())
-        self.process_of[agent] = self._start(agent, ttl, services)
+        self.process_of[agent] = self._start(agent, Settings(ttl, services, meta, needs_tokens))
         return agent
 
     @abstractmethod
-    def _start(self, agent: Agent, ttl: str, services: Path | None) -> Process:
+    def _start(self, agent: Agent, settings: Settings) -> Process:
         """Returns when the agent is ready."""
 
     @abstractmethod
@@ -62,15 +74,28 @@ class Registry(ABC):
 
     @abstractmethod
     def pick(self, *, consul: T, tenure: T) -> T:
-        """Chooses between the expectations of an intentional difference."""
+        """Chooses between the expectations of a difference that remains with --like-consul."""
+
+    def pick_by_flag(self, *, consul: T, without_flag: T) -> T:
+        """Chooses between the expectations of a difference that --like-consul removes."""
+        return consul if self.is_like_consul else without_flag
+
+    @abstractmethod
+    def token(self, agent: Agent, *roles: str) -> str:
+        """Returns a token with these roles, for an agent with `needs_tokens`."""
 
 
 class Tenure(Registry):
-    def __init__(self, processes: Processes, tenure_as_etcd: Path, member_count: int = 1) -> None:
-        self.cluster = Cluster(processes, tenure_as_etcd, members(member_count)).start()
+    def __init__(self, processes: Processes, tenure_as_etcd: Path, member_count: int = 1, is_like_consul: bool = False) -> None:
+        self.is_like_consul = is_like_consul
+        first, *others = members(member_count)
+        if is_like_consul:
+            # Members are then nodes. As with Consul below, the first agent shares its node with a server.
+            first = replace(first, name="node-1")
+        self.cluster = Cluster(processes, tenure_as_etcd, [first, *others]).start()
         super().__init__(processes)
 
-    def _start(self, agent: Agent, ttl: str, services: Path | None) -> Process:
+    def _start(self, agent: Agent, settings: Settings) -> Process:
         process = self.processes.start(
             agent.node,
             "tenure",
@@ -78,10 +103,13 @@ class Tenure(Registry):
             f"--endpoints={self.cluster.endpoints}",
             f"--listen=127.0.0.1:{agent.port}",
             f"--dns=127.0.0.1:{agent.dns_port}",
-            f"--state-dir={agent.node}",
+            f"--state-dir={agent.node}-state",
             f"--node={agent.node}",
-            f"--ttl={ttl}",
-            *([f"--services={services}"] if services else []),
+            f"--ttl={settings.ttl}",
+            *([f"--services={settings.services}"] if settings.services else []),
+            *(f"--node-meta={name}:{value}" for name, value in settings.meta.items()),
+            *(["--require-tokens"] if settings.needs_tokens else []),
+            *(["--like-consul"] if self.is_like_consul else []),
         )
         process.wait_for("the agent to be ready", lambda: agent.get("/health").ok)
         return process
@@ -92,13 +120,16 @@ class Tenure(Registry):
     def pick(self, *, consul: T, tenure: T) -> T:
         return tenure
 
+    def token(self, agent: Agent, *roles: str) -> str:
+        return ",".join((self.processes.directory / f"{agent.node}-state" / "tokens" / role).read_text().strip() for role in roles)
+
 
 class Consul(Registry):
     """The first agent is also the server."""
 
     _gossip_port: int | None = None
 
-    def _start(self, agent: Agent, ttl: str, services: Path | None) -> Process:
+    def _start(self, agent: Agent, settings: Settings) -> Process:
         gossip_port = free_port()
         if self._gossip_port is None:
             self._gossip_port = gossip_port
@@ -119,7 +150,8 @@ class Consul(Registry):
             f"-node={agent.node}",
             "-log-level=info",
             "-hcl=disable_update_check = true",
-            *([f"-config-file={services}"] if services else []),
+            *([f"-config-file={settings.services}", "-enable-local-script-checks"] if settings.services else []),
+            *(f"-node-meta={name}:{value}" for name, value in settings.meta.items()),
         )
 
         def is_in_catalog() -> bool:
@@ -136,3 +168,6 @@ class Consul(Registry):
 
     def pick(self, *, consul: T, tenure: T) -> T:
         return consul
+
+    def token(self, agent: Agent, *roles: str) -> str:
+        return "ignored-without-acls"

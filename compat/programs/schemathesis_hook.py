@@ -14,7 +14,7 @@ _gets_real_names = itertools.cycle([True, False])
 # Consul has status 500 for these mistakes of callers.
 CONSULS_ERRORS = re.compile(
     "missing session|invalid session|failed session lookup|Invalid Session TTL|Session TTL '|Invalid Behavior setting"
-    "|Missing node registration|Missing check '|Check '"
+    "|Missing node registration|Missing check '|Check '|agent: No node found"
 )
 
 

@@ -1,4 +1,4 @@
-"""The `consul` command: kv, lock, watch, members, catalog and maint."""
+"""The `consul` command: kv, lock, watch, members, catalog, maint, reload, leave and force-leave."""
 
 import base64
 import json
@@ -288,9 +288,58 @@ def test_members_lists_the_agents(registry, agent):
     wait_for("the agent to count as dead", lambda: members(agent, "-status=alive") == both[:1])
 
 
+def member_status(agent, other):
+    return {node: status for node, _, status, *_ in table(agent, "members")}.get(other.node)
+
+
+def test_reload_reads_the_files_again(processes, registry, agent):
+    file = processes.directory / "web.hcl"
+    file.write_text('service { name = "web", id = "web-1" }')
+    other = registry.add_agent(services=file)
+    wait_for("the first instance", lambda: healthy(agent) == ["web-1"])
+    file.write_text('service { name = "web", id = "web-2", token = "from-consul" }')
+    consul(other, "reload")
+    wait_for("the second instance", lambda: healthy(agent) == ["web-2"])
+    file.write_text("service {")
+    assert "500" in refusal(other, "reload")
+    assert list(other.get("/v1/agent/services").json()) == ["web-2"]
+
+
+def test_leave_stops_the_agent_and_removes_its_instances(registry, agent):
+    # The instance would not expire during the test.
+    other = registry.add_agent(ttl="10m")
+    register(other, "web")
+    wait_for("the instance", lambda: healthy(agent))
+    assert consul(other, "leave") == "Graceful leave complete\n"
+    assert registry.process_of[other].wait() == 0
+    wait_for("the removal", lambda: agent.get("/v1/health/service/web").json() == [])
+    wait_for("the status", lambda: member_status(agent, other) == registry.pick_by_flag(consul="left", without_flag=None))
+
+
+@pytest.mark.like_consul
+def test_force_leave_removes_a_failed_node(registry, agent):
+    other = registry.add_agent(ttl="10s")
+    register(other, "web")
+    wait_for("the instance", lambda: healthy(agent))
+    registry.process_of[other].kill()
+    wait_for("the failure", lambda: member_status(agent, other) == "failed")
+    consul(agent, "force-leave", other.node)
+    wait_for("the removal", lambda: agent.get("/v1/health/service/web").json() == [])
+    wait_for("the status", lambda: member_status(agent, other) == "left")
+    consul(agent, "force-leave", "-prune", other.node)
+    wait_for("the member to disappear", lambda: member_status(agent, other) is None)
+    assert "500" in refusal(agent, "force-leave", "unknown")
+
+
+@pytest.mark.parametrize("selection", ["-node-meta=rack=7", '-filter=Meta.rack == "7" or Node == "none"'])
+def test_catalog_selects_nodes(registry, agent, selection):
+    other = registry.add_agent(meta={"rack": "7"})
+    wait_for("the node", lambda: [row[0] for row in table(agent, "catalog nodes", selection)[1:]] == [other.node])
+
+
 def test_catalog_lists_datacenters_nodes_and_services(registry, agent):
     def services(*options):
-        # Only Consul lists its servers as a service.
+        # Without --like-consul, Tenure does not list its servers as a service.
         return [row for row in table(agent, "catalog services", *options) if row != ["consul"]]
 
     def nodes(*options):

@@ -1,5 +1,9 @@
-"""The differences from Consul. The docstring of each test is the topic of its row in docs/reference/consul.md."""
+"""The differences from Consul. The docstring of each test is the topic of its row in docs/reference/consul.md.
 
+Tests with an expectation `without_flag` belong to the second table, which --like-consul removes.
+"""
+
+import inspect
 import re
 import signal
 import socket
@@ -8,6 +12,8 @@ import time
 import pytest
 import requests
 
+from ports import free_address
+from processes import run
 from snippets import DOCS, section
 from waiting import DEADLINE_SECONDS, wait_for
 from websites import Website
@@ -15,12 +21,16 @@ from websites import Website
 REGISTER = "/v1/agent/service/register"
 ADD_CHECK = "/v1/agent/check/register"
 A, NS, PTR, AAAA, SRV = 1, 2, 12, 28, 33
+NOERROR, SERVFAIL, NXDOMAIN, REFUSED = 0, 2, 3, 5
+ALIVE, FAILED = 1, 4
 
 
 def test_the_page_lists_exactly_these_differences():
-    table = section("Differences from Consul", DOCS / "reference" / "consul.md")
-    topics = re.findall(r"^\| (.+?) \|", table, re.MULTILINE)[1:]
-    assert topics == [test.__doc__ for name, test in globals().items() if name.startswith("test_") and test.__doc__]
+    tests = [test for name, test in globals().items() if name.startswith("test_") and test.__doc__]
+    tables = section("Differences from Consul", DOCS / "reference" / "consul.md").split("### Without `--like-consul`")
+    for table, depends_on_flag in zip(tables, [False, True], strict=True):
+        topics = dict.fromkeys(test.__doc__ for test in tests if ("without_flag" in inspect.getsource(test)) == depends_on_flag)
+        assert re.findall(r"^\| (.+?) \|", table, re.MULTILINE)[1:] == list(topics)
 
 
 def register(agent, **fields):
@@ -37,10 +47,93 @@ def checks(agent, field):
     return {check["CheckID"]: check[field] for check in agent.get("/v1/health/checks/web").json()}
 
 
+def ask(agent, name, kind):
+    """Returns the response to a DNS query over UDP, without EDNS."""
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
+    query = bytes.fromhex("0001 0000 0001 0000 0000 0000") + labels + bytes([0, 0, kind, 0, 1])
+    with socket.socket(type=socket.SOCK_DGRAM) as connection:
+        connection.settimeout(DEADLINE_SECONDS)
+        connection.sendto(query, ("127.0.0.1", agent.dns_port))
+        return connection.recv(512)
+
+
 def assert_refused(registry, response, status, word, consul=200):
     """Tenure's error must name the feature."""
     assert response.status_code == registry.pick(consul=consul, tenure=status), response.text
     assert registry.pick(consul="", tenure=word) in response.text
+
+
+def assert_refused_without_flag(registry, response, status, word):
+    assert response.status_code == registry.pick_by_flag(consul=200, without_flag=status), response.text
+    assert registry.is_like_consul or word in response.text
+
+
+def test_acls(registry, agent):
+    """ACLs"""
+    assert_refused(registry, agent.get("/v1/acl/tokens"), 501, "ACLs", consul=401)
+
+
+def test_connect(registry, agent):
+    """Connect, events, prepared queries, snapshots, coordinates and the operator's routes"""
+    assert_refused(registry, agent.get("/v1/connect/intentions"), 501, "Connect")
+
+
+@pytest.mark.parametrize("path", ["event/list", "query", "snapshot", "coordinate/nodes", "operator/raft/configuration"])
+def test_other_routes(registry, agent, path):
+    """Connect, events, prepared queries, snapshots, coordinates and the operator's routes"""
+    assert_refused(registry, agent.get(f"/v1/{path}"), 501, "not supported")
+
+
+def test_agent_routes(registry, agent):
+    """`agent/metrics`, `host` and `join`"""
+    assert_refused(registry, agent.get("/v1/agent/metrics"), 501, "/metrics")
+    assert_refused(registry, agent.get("/v1/agent/host"), 501, "host")
+    assert_refused(registry, agent.put(f"/v1/agent/join/{free_address()}"), 501, "--endpoints", consul=500)
+
+
+def test_wan_members(registry, agent):
+    """`agent/members?wan`"""
+    assert_refused(registry, agent.get("/v1/agent/members?wan=1"), 400, "wan")
+
+
+def test_other_websites(registry, agent):
+    """requests from other websites"""
+    headers = {"Origin": "https://other.example"}
+    response = requests.get(f"{agent.url}/v1/catalog/services", headers=headers, timeout=DEADLINE_SECONDS)
+    assert_refused(registry, response, 403, "another website")
+
+
+@pytest.mark.parametrize("name", ["flags", "cas"])
+def test_wrong_numbers(registry, agent, name):
+    """an invalid `flags`, `cas`, `dc`, `filter` or write to the catalog"""
+    assert_refused(registry, agent.put(f"/v1/kv/a?{name}=x", 1), 400, name, consul=500)
+
+
+def test_datacenters(registry, agent):
+    """an invalid `flags`, `cas`, `dc`, `filter` or write to the catalog"""
+    assert_refused(registry, agent.get("/v1/health/service/web?dc=dc2"), 400, "dc1", consul=500)
+
+
+def test_invalid_catalog_requests(registry, agent):
+    """an invalid `flags`, `cas`, `dc`, `filter` or write to the catalog"""
+    assert_refused(registry, agent.put("/v1/catalog/register", {"Address": "127.0.0.1"}), 400, "Node", consul=500)
+    assert_refused(registry, agent.get("/v1/health/service/web?filter=Nothing==1"), 400, "Nothing", consul=500)
+
+
+def test_long_keys(registry, agent):
+    """a key above 16 KiB, a filter above 8 KiB or 32 levels, or more than 256 checks of an instance"""
+    assert_refused(registry, agent.put("/v1/kv/" + "k" * 16385, 1), 400, "16384 bytes")
+
+
+def test_filters(registry, agent):
+    """a key above 16 KiB, a filter above 8 KiB or 32 levels, or more than 256 checks of an instance"""
+    for text in ["Node==" + "a" * 8192, "not " * 33 + "Node==a"]:
+        assert_refused(registry, agent.get(f"/v1/catalog/nodes?filter={text}"), 400, "filter")
+
+
+def test_many_checks(registry, agent):
+    """a key above 16 KiB, a filter above 8 KiB or 32 levels, or more than 256 checks of an instance"""
+    assert_refused(registry, agent.put(REGISTER, {"Name": "web", "Checks": [{"TTL": "10m"}] * 257}), 400, "256 checks")
 
 
 def test_writes_to_sets(registry, agent):
@@ -87,17 +180,6 @@ def test_double_slash(registry, agent):
     assert agent.get("/v1/kv/a//b").status_code == registry.pick(consul=200, tenure=404)
 
 
-def test_long_keys(registry, agent):
-    """keys above 2,048 bytes"""
-    assert_refused(registry, agent.put("/v1/kv/" + "k" * 2049, 1), 400, "2048 bytes")
-
-
-@pytest.mark.parametrize("name", ["flags", "cas"])
-def test_wrong_numbers(registry, agent, name):
-    """`flags` or `cas` that is no number"""
-    assert_refused(registry, agent.put(f"/v1/kv/a?{name}=x", 1), 400, name, consul=500)
-
-
 def test_false_switches(registry, agent):
     """`recurse=false`, `keys=false` and `raw=false`"""
     agent.put("/v1/kv/folder/key", 1).raise_for_status()
@@ -126,135 +208,39 @@ def test_create_index(registry, agent):
 
 
 def test_unknown_session_fields(registry, agent):
-    """an unknown field of a session"""
+    """a session with an unknown field, the body `null`, or a negative `LockDelay`"""
     wait_for("the node", lambda: agent.put("/v1/session/create").ok)
     assert_refused(registry, agent.put("/v1/session/create", {"LockDealy": "1s"}), 400, "LockDelay")
 
 
 def test_odd_sessions(registry, agent):
-    """a session with the body `null`, or a negative `LockDelay`"""
+    """a session with an unknown field, the body `null`, or a negative `LockDelay`"""
     wait_for("a session", lambda: agent.put("/v1/session/create", {}).ok)
     assert_refused(registry, agent.put("/v1/session/create", {"LockDelay": -1}), 400, "LockDelay")
     null = requests.put(f"http://127.0.0.1:{agent.port}/v1/session/create", data="null", timeout=DEADLINE_SECONDS)
     assert_refused(registry, null, 400, "JSON object")
 
 
-def test_wan_members(registry, agent):
-    """`agent/members?wan`"""
-    assert_refused(registry, agent.get("/v1/agent/members?wan=1"), 400, "wan")
-
-
-def test_acls(registry, agent):
-    """ACLs"""
-    assert_refused(registry, agent.get("/v1/acl/tokens"), 501, "ACLs", consul=401)
-
-
-def test_connect(registry, agent):
-    """Connect"""
-    assert_refused(registry, agent.get("/v1/connect/intentions"), 501, "Connect")
-
-
-@pytest.mark.parametrize("path", ["event/list", "query", "snapshot", "coordinate/nodes", "operator/raft/configuration"])
-def test_other_routes(registry, agent, path):
-    """events, prepared queries, snapshots, coordinates and the operator's routes"""
-    assert_refused(registry, agent.get(f"/v1/{path}"), 501, "not supported")
-
-
-def test_agent_routes(registry, agent):
-    """`agent/reload`, `metrics`, `host`, `join`, `leave` and `force-leave`"""
-    assert_refused(registry, agent.put("/v1/agent/reload"), 501, "SIGHUP")
-    assert_refused(registry, agent.get("/v1/agent/metrics"), 501, "/metrics")
-    assert_refused(registry, agent.get("/v1/agent/host"), 501, "host")
-    assert_refused(registry, agent.put("/v1/agent/force-leave/nothing"), 501, "leaving", consul=500)
-
-
 def test_catalog_writes(registry, agent):
-    """writes to the catalog"""
-    assert_refused(registry, agent.put("/v1/catalog/register", {"Node": "a", "Address": "127.0.0.1"}), 501, "catalog")
+    """a write to the catalog for the node of a running agent"""
+    register(agent)
+    write = {"Node": agent.node, "SkipNodeUpdate": True, "Service": {"Service": "db"}}
+    assert_refused(registry, agent.put("/v1/catalog/register", write), 409, agent.node)
 
 
-def test_tag_override(registry, agent):
-    """`EnableTagOverride`"""
-    assert register(agent, EnableTagOverride=True)["Service"]["EnableTagOverride"] == registry.pick(consul=True, tenure=False)
-
-
-@pytest.mark.parametrize("name, value", [("filter", "Service.Port==1"), ("node-meta", "rack:1")])
-def test_filters(registry, agent, name, value):
-    """`filter` and `node-meta`"""
-    assert_refused(registry, agent.get(f"/v1/health/service/web?{name}={value}"), 400, name)
-
-
-def test_datacenters(registry, agent):
-    """an unknown datacenter"""
-    assert_refused(registry, agent.get("/v1/health/service/web?dc=dc2"), 400, "dc1", consul=500)
-
-
-def test_own_service(registry, agent):
-    """the service `consul`"""
-    assert agent.get("/v1/catalog/services").json() == registry.pick(consul={"consul": []}, tenure={})
-
-
-def test_node_address(registry, agent):
-    """the addresses of the node in `health/service` and `catalog/service`"""
-    for node in [register(agent, Address="10.0.0.1")["Node"], *agent.get("/v1/catalog/service/web").json()]:
-        assert node["Address"] == node["TaggedAddresses"]["lan"] == registry.pick(consul="127.0.0.1", tenure="10.0.0.1")
-    assert agent.get("/v1/catalog/nodes").json()[0]["Address"] == "127.0.0.1"
-
-
-def test_absent_fields(registry, agent):
-    """IDs of nodes, and indexes of nodes, instances and checks"""
-    entry = register(agent)
-    parts = [entry["Node"], entry["Service"], *entry["Checks"]]
-    found = {bool(entry["Node"]["ID"])} | {name in part for part in parts for name in ["CreateIndex", "ModifyIndex"]}
-    assert found == {registry.pick(consul=True, tenure=False)}
-
-
-def test_default_address(registry, agent):
-    """an instance without an address"""
-    assert register(agent)["Service"]["Address"] == registry.pick(consul="", tenure="127.0.0.1")
-
-
-def test_other_addresses(registry, agent):
-    """an `Address` that is a path, a URL, or has a port"""
-    for address in ["/run/web.sock", "http://web/", "web:80"]:
-        assert_refused(registry, agent.put(REGISTER, {"Name": "web", "Address": address}), 400, "Address")
+@pytest.mark.like_consul
+def test_instance_index(registry, agent):
+    """`ModifyIndex` of an instance"""
+    before = register(agent, Check={"TTL": "10m"})["Service"]["ModifyIndex"]
+    agent.put("/v1/agent/check/pass/service:web").raise_for_status()
+    (after,) = wait_for("the report", lambda: agent.get("/v1/health/service/web?passing").json())
+    assert (after["Service"]["ModifyIndex"] > before) == registry.pick(consul=False, tenure=True)
 
 
 def test_slash_in_name(registry, agent):
-    """a service name with a slash"""
+    """a service name with a slash, or above 120 bytes"""
     assert_refused(registry, agent.put(REGISTER, {"Name": "a/b"}), 400, "slash")
-
-
-def test_declared_services(processes, registry):
-    """a registration with the ID of a file's service"""
-    file = processes.directory / "web.hcl"
-    file.write_text('service { name = "web", port = 80 }')
-    assert_refused(registry, registry.add_agent(services=file).put(REGISTER, {"Name": "web"}), 409, "declared in a file")
-
-
-@pytest.mark.parametrize("text, why", [('{"services": [{"name": "a"}, {"name": "a"}]}', "also declared"), ("", "is empty")])
-def test_refused_files(processes, registry, text, why):
-    """a service ID twice in files, or a JSON file without content"""
-    file = processes.directory / "web.json"
-    file.write_text('{"service": {"name": "web"}}')
-    agent = registry.add_agent(services=file)
-    process = registry.process_of[agent]
-    file.write_text(text)
-    process.child.send_signal(signal.SIGHUP)
-
-    def has_web():
-        return "web" in agent.get("/v1/agent/services").json()
-
-    process.wait_for("the reload", registry.pick(consul=lambda: not has_web(), tenure=lambda: why in process.stderr.read_text()))
-    assert has_web() == registry.pick(consul=False, tenure=True)
-
-
-def test_many_checks(registry, agent):
-    """more than 16 checks of an instance or of the node"""
-    assert_refused(registry, agent.put(REGISTER, {"Name": "web", "Checks": [{"TTL": "10m"}] * 17}), 400, "16 checks")
-    for number in range(16):
-        agent.put(ADD_CHECK, {"Name": f"disk-{number}", "TTL": "10m"}).raise_for_status()
-    assert_refused(registry, agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m"}), 400, "16 checks")
+    assert_refused(registry, agent.put(REGISTER, {"Name": "a" * 121}), 400, "120")
 
 
 def test_unknown_ids(registry, agent):
@@ -273,25 +259,9 @@ def test_check_of_other_instance(registry, agent):
     assert_refused(registry, agent.put(ADD_CHECK, {"Name": "disk", "ServiceID": "db", "TTL": "10m"}), 409, "web")
 
 
-def test_check_added_again(registry, agent):
-    """a passing check that `check/register` adds again as `critical`"""
-    for status in ["passing", "critical"]:
-        agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m", "Status": status}).raise_for_status()
-    assert agent.get("/v1/agent/checks").json()["disk"]["Status"] == registry.pick(consul="passing", tenure="critical")
-    for status in ["passing", "critical"]:
-        register(agent, Check={"TTL": "10m", "Status": status})
-    assert agent.get("/v1/agent/checks").json()["service:web"]["Status"] == "passing"
-
-
 def test_alias_checks(registry, agent):
     """alias checks"""
     assert_refused(registry, agent.put(REGISTER, {"Name": "web", "Check": {"AliasService": "db"}}), 400, "AliasService")
-
-
-def test_first_status(registry, agent):
-    """a check that starts as `warning`"""
-    register(agent, Check={"TTL": "10m", "Status": "warning"})
-    assert checks(agent, "Status") == {"service:web": registry.pick(consul="warning", tenure="critical")}
 
 
 def test_check_output(processes, registry, agent):
@@ -302,12 +272,146 @@ def test_check_output(processes, registry, agent):
     assert (site.health.read_text() in output) == registry.pick(consul=True, tenure=False)
 
 
+def test_output_without_a_change(processes, registry, agent):
+    """a new output of an HTTP, TCP or gRPC check"""
+    site = Website(processes)
+    register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/health", "Interval": "1s", "Status": "passing"})
+    wait_for("the second request", lambda: site.process.stderr.read_text().count("GET /health") >= 2)
+    assert bool(agent.get("/v1/agent/checks").json()["service:web"]["Output"]) == registry.pick(consul=True, tenure=False)
+
+
+def test_name_server(registry, agent):
+    """the NS record"""
+    own_name = b"\x06node-2" if registry.is_like_consul else b"\x02ns"
+    assert registry.pick(consul=b"\x06node-1", tenure=own_name) in ask(registry.add_agent(), "consul", NS)
+
+
+def test_dns_errors(registry, agent):
+    """DNS queries for `service.consul`, and for other domains"""
+    codes = [ask(agent, name, A)[3] & 15 for name in ["service.consul", "other.example"]]
+    assert codes == registry.pick(consul=[NXDOMAIN, SERVFAIL], tenure=[NOERROR, REFUSED])
+
+
+def test_version(registry, agent):
+    """the version in `agent/self`"""
+    is_tenures = agent.get("/v1/agent/self").json()["Config"]["Version"] in run("tenure", "--version").split()
+    assert is_tenures == registry.pick_by_flag(consul=False, without_flag=True)
+
+
+def test_dead_agents(registry, agent):
+    """a dead agent"""
+    other = registry.add_agent(ttl="3s")
+
+    def statuses():
+        return [member["Status"] for member in agent.get("/v1/agent/members").json() if member["Name"] == other.node]
+
+    wait_for("the member", lambda: statuses() == [ALIVE])
+    registry.process_of[other].kill()
+    wait_for("its failure", lambda: statuses() == registry.pick_by_flag(consul=[FAILED], without_flag=[]))
+
+
+def test_other_agents(registry, agent):
+    """deregistration through another agent"""
+    other = registry.add_agent()
+    register(agent)
+    wait_for("the other agent to list it", lambda: instances(other))
+    other.put("/v1/agent/service/deregister/web")
+    assert len(other.get("/v1/health/service/web?consistent").json()) == registry.pick_by_flag(consul=1, without_flag=0)
+
+
+def test_own_service(registry, agent):
+    """the service `consul`"""
+    assert agent.get("/v1/catalog/services").json() == registry.pick_by_flag(consul={"consul": []}, without_flag={})
+
+
+def test_node_address(registry, agent):
+    """the addresses of the node in `health/service` and `catalog/service`"""
+    for node in [register(agent, Address="10.0.0.1")["Node"], *agent.get("/v1/catalog/service/web").json()]:
+        assert node["Address"] == node["TaggedAddresses"]["lan"] == registry.pick_by_flag(consul="127.0.0.1", without_flag="10.0.0.1")
+    assert agent.get("/v1/catalog/nodes").json()[0]["Address"] == "127.0.0.1"
+
+
+def test_absent_fields(registry, agent):
+    """IDs of nodes, and indexes of nodes, instances and checks"""
+    entry = register(agent)
+    parts = [entry["Node"], entry["Service"], *entry["Checks"]]
+    found = {bool(entry["Node"]["ID"])} | {name in part for part in parts for name in ["CreateIndex", "ModifyIndex"]}
+    assert found == {registry.pick_by_flag(consul=True, without_flag=False)}
+
+
+def test_default_address(registry, agent):
+    """an instance without an address"""
+    assert register(agent)["Service"]["Address"] == registry.pick_by_flag(consul="", without_flag="127.0.0.1")
+
+
+def test_other_addresses(registry, agent):
+    """an `Address` that is a path, a URL, or has a port"""
+    for address in ["/run/web.sock", "http://web/", "web:80"]:
+        assert_refused_without_flag(registry, agent.put(REGISTER, {"Name": "web", "Address": address}), 400, "Address")
+
+
+def test_tag_override(registry, agent):
+    """`EnableTagOverride`"""
+    assert register(agent, EnableTagOverride=True)["Service"]["EnableTagOverride"] == registry.pick_by_flag(consul=True, without_flag=False)
+
+
+def test_declared_services(processes, registry):
+    """a registration with the ID of a file's service"""
+    file = processes.directory / "web.hcl"
+    file.write_text('service { name = "web", port = 80 }')
+    assert_refused_without_flag(registry, registry.add_agent(services=file).put(REGISTER, {"Name": "web"}), 409, "declared in a file")
+
+
+@pytest.mark.parametrize("text, why", [('{"services": [{"name": "a"}, {"name": "a"}]}', "also declared"), ("", "is empty")])
+def test_refused_files(processes, registry, text, why):
+    """a service ID twice in files, or a JSON file without content"""
+    file = processes.directory / "web.json"
+    file.write_text('{"service": {"name": "web"}}')
+    agent = registry.add_agent(services=file)
+    process = registry.process_of[agent]
+    file.write_text(text)
+    process.child.send_signal(signal.SIGHUP)
+
+    def has_web():
+        return "web" in agent.get("/v1/agent/services").json()
+
+    process.wait_for(
+        "the reload", registry.pick_by_flag(consul=lambda: not has_web(), without_flag=lambda: why in process.stderr.read_text())
+    )
+    assert has_web() == registry.pick_by_flag(consul=False, without_flag=True)
+
+
+def test_warnings(processes, registry):
+    """a check that exits with 1, or starts as `warning`"""
+    file = processes.directory / "web.hcl"
+    file.write_text('service { name = "web", check { args = ["sh", "-c", "echo nearly full; exit 1"], interval = "1s" } }')
+    agent = registry.add_agent(services=file)
+    wait_for("the result", lambda: "nearly full" in checks(agent, "Output").get("service:web", ""))
+    assert checks(agent, "Status") == {"service:web": registry.pick_by_flag(consul="warning", without_flag="critical")}
+
+
+def test_first_status(registry, agent):
+    """a check that exits with 1, or starts as `warning`"""
+    register(agent, Check={"TTL": "10m", "Status": "warning"})
+    assert checks(agent, "Status") == {"service:web": registry.pick_by_flag(consul="warning", without_flag="critical")}
+
+
+def test_check_added_again(registry, agent):
+    """a passing check that `check/register` adds again as `critical`"""
+    for status in ["passing", "critical"]:
+        agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m", "Status": status}).raise_for_status()
+    assert agent.get("/v1/agent/checks").json()["disk"]["Status"] == registry.pick_by_flag(consul="passing", without_flag="critical")
+    for status in ["passing", "critical"]:
+        register(agent, Check={"TTL": "10m", "Status": status})
+    assert agent.get("/v1/agent/checks").json()["service:web"]["Status"] == "passing"
+
+
 def test_redirect(processes, registry, agent):
     """a redirect in an HTTP check"""
     site = Website(processes)
     (site.health.parent / "folder").mkdir()
     register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/folder", "Interval": "1s"})
-    status, code = registry.pick(consul=("passing", "200"), tenure=("critical", "301"))
+    status, code = registry.pick_by_flag(consul=("passing", "200"), without_flag=("critical", "301"))
     wait_for("the result", lambda: f" {code} " in checks(agent, "Output")["service:web"])
     assert checks(agent, "Status") == {"service:web": status}
 
@@ -317,15 +421,8 @@ def test_output_max_size(registry, agent):
     register(agent, Check={"TTL": "10m", "OutputMaxSize": 100})
     agent.put("/v1/agent/check/update/service:web", {"Status": "passing", "Output": "x" * 1000}).raise_for_status()
     output = agent.get("/v1/agent/checks").json()["service:web"]["Output"]
-    assert output.count("x") == registry.pick(consul=100, tenure=1000)
-
-
-def test_output_without_a_change(processes, registry, agent):
-    """a new output of an HTTP, TCP or gRPC check"""
-    site = Website(processes)
-    register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/health", "Interval": "1s", "Status": "passing"})
-    wait_for("the second request", lambda: site.process.stderr.read_text().count("GET /health") >= 2)
-    assert bool(agent.get("/v1/agent/checks").json()["service:web"]["Output"]) == registry.pick(consul=True, tenure=False)
+    # Tenure counts the three bytes of its ellipsis.
+    assert output.count("x") in registry.pick_by_flag(consul=range(97, 101), without_flag=[1000])
 
 
 def test_early_deregistration(registry, agent):
@@ -334,40 +431,7 @@ def test_early_deregistration(registry, agent):
     failed = time.monotonic()
     agent.put("/v1/agent/check/fail/service:web").raise_for_status()
     wait_for("the deregistration", lambda: not instances(agent))
-    assert (time.monotonic() - failed >= 60) == registry.pick(consul=True, tenure=False)
-
-
-def test_other_agents(registry, agent):
-    """deregistration through another agent"""
-    other = registry.add_agent()
-    register(agent)
-    wait_for("the other agent to list it", lambda: instances(other))
-    other.put("/v1/agent/service/deregister/web")
-    assert len(other.get("/v1/health/service/web?consistent").json()) == registry.pick(consul=1, tenure=0)
-
-
-def test_other_websites(registry, agent):
-    """requests from other websites"""
-    headers = {"Origin": "https://other.example"}
-    response = requests.get(f"{agent.url}/v1/catalog/services", headers=headers, timeout=DEADLINE_SECONDS)
-    assert_refused(registry, response, 403, "another website")
-
-
-def ask(agent, name, kind):
-    """Returns the response to a DNS query over UDP, without EDNS."""
-    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
-    query = bytes.fromhex("0001 0000 0001 0000 0000 0000") + labels + bytes([0, 0, kind, 0, 1])
-    with socket.socket(type=socket.SOCK_DGRAM) as connection:
-        connection.settimeout(DEADLINE_SECONDS)
-        connection.sendto(query, ("127.0.0.1", agent.dns_port))
-        return connection.recv(512)
-
-
-def test_reverse_lookups(registry, agent):
-    """reverse DNS lookups"""
-    response = ask(agent, "1.0.0.127.in-addr.arpa", PTR)
-    code, answer_count = response[3] & 15, response[7]
-    assert (code, answer_count) == registry.pick(consul=(0, 1), tenure=(5, 0))
+    assert (time.monotonic() - failed >= 60) == registry.pick_by_flag(consul=True, without_flag=False)
 
 
 def test_long_dns_answers(registry, agent):
@@ -377,24 +441,29 @@ def test_long_dns_answers(registry, agent):
     wait_for("all instances", lambda: len(agent.get("/v1/health/service/web?passing").json()) == 40)
     response = ask(agent, "web.service.consul", A)
     is_truncated, answer_count = bool(response[2] & 2), response[7]
-    assert (is_truncated, answer_count) == registry.pick(consul=(False, 3), tenure=(True, 29))
+    assert (is_truncated, answer_count) == registry.pick_by_flag(consul=(False, 3), without_flag=(True, 29))
+
+
+def test_reverse_lookups(registry, agent):
+    """reverse DNS lookups"""
+    # The agent is ready before it has stored its node. A session needs that node.
+    wait_for("the node", lambda: agent.put("/v1/session/create").ok)
+    response = ask(agent, "1.0.0.127.in-addr.arpa", PTR)
+    code, answer_count = response[3] & 15, response[7]
+    assert (code, answer_count) == registry.pick_by_flag(consul=(NOERROR, 1), without_flag=(REFUSED, 0))
 
 
 def test_tagged_addresses(registry, agent):
     """`lan_ipv4` and `lan_ipv6` in DNS"""
     register(agent, Address="10.0.0.1", TaggedAddresses={"lan_ipv4": {"Address": "10.0.0.2"}, "lan_ipv6": {"Address": "fd00::1"}})
-    assert socket.inet_aton(registry.pick(consul="10.0.0.2", tenure="10.0.0.1")) in ask(agent, "web.service.consul", A)
+    assert socket.inet_aton(registry.pick_by_flag(consul="10.0.0.2", without_flag="10.0.0.1")) in ask(agent, "web.service.consul", A)
     assert socket.inet_pton(socket.AF_INET6, "fd00::1") in ask(agent, "web.service.consul", AAAA)
-    assert registry.pick(consul=b"fd000000", tenure=b"0a000001") in ask(agent, "web.service.consul", SRV)
+    assert registry.pick_by_flag(consul=b"fd000000", without_flag=b"0a000001") in ask(agent, "web.service.consul", SRV)
 
 
 def test_srv_targets(registry, agent):
     """the target of an SRV record"""
     register(agent)
-    assert registry.pick(consul=b"\x06node-1\x04node\x03dc1", tenure=b"\x087f000001\x04addr") in ask(agent, "web.service.consul", SRV)
-
-
-def test_name_server(registry, agent):
-    """the NS record"""
-    response = ask(agent, "consul", NS)
-    assert (b"\x02ns" in response, b"\x04node" in response) == registry.pick(consul=(False, True), tenure=(True, False))
+    assert registry.pick_by_flag(consul=b"\x06node-1\x04node\x03dc1", without_flag=b"\x087f000001\x04addr") in ask(
+        agent, "web.service.consul", SRV
+    )

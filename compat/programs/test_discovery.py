@@ -1,6 +1,4 @@
-"""Prometheus finds its targets, Traefik its routes, and HAProxy and nginx their servers."""
-
-import time
+"""Traefik finds its routes, and HAProxy and nginx their servers."""
 
 import pytest
 import requests
@@ -8,7 +6,7 @@ import requests
 from ports import free_port
 from snippets import snippet
 from waiting import DEADLINE_SECONDS, wait_for
-from websites import Website, start_nginx, wait_for_port
+from websites import Website, start_haproxy, start_nginx, wait_for_port
 
 
 def traefik(processes, registry, port):
@@ -19,9 +17,7 @@ def traefik(processes, registry, port):
 
 
 def haproxy(processes, registry, port):
-    config = processes.directory / "haproxy.cfg"
-    config.write_text(snippet("HAProxy", {"8000": port, "8600": registry.agent.dns_port}))
-    wait_for_port(processes.start("haproxy", "haproxy", "-n", "100", "-f", config), port)
+    start_haproxy(processes, snippet("HAProxy", {"8000": port, "8600": registry.agent.dns_port}), port)
 
 
 def nginx(processes, registry, port):
@@ -57,33 +53,3 @@ def test_a_proxy_uses_the_healthy_instances(processes, registry, agent, start):
     second.process.kill()
     wait_for("the check to fail", lambda: len(agent.get("/v1/health/service/web?passing").json()) == 1)
     wait_until_served_by(first)
-
-
-def test_prometheus_scrapes_instances_until_they_are_deregistered(processes, agent):
-    port, config = free_port(), processes.directory / "prometheus.yaml"
-    config.write_text(snippet("Prometheus", {"8500": agent.port, "15s": "1s"}))
-    first = Website(processes).register(agent)
-    prometheus = processes.start("prometheus", "prometheus", f"--config.file={config}", f"--web.listen-address=127.0.0.1:{port}")
-
-    def api(path):
-        response = requests.get(f"http://127.0.0.1:{port}/api/v1/{path}", timeout=DEADLINE_SECONDS)
-        response.raise_for_status()
-        return response.json()["data"]
-
-    def wait_for_targets(states):
-        def targets():
-            return {target["labels"]["instance"]: target["health"] for target in api("targets")["activeTargets"]}
-
-        expected = {f"127.0.0.1:{site.port}": state for site, state in states.items()}
-        prometheus.wait_for(f"the targets {expected}", lambda: targets() == expected)
-
-    wait_for_targets({first: "up"})
-    second = Website(processes).register(agent, drop_after="10s")
-    wait_for_targets({first: "up", second: "up"})
-    wait_for("the samples", lambda: len(api('query?query=orders_total{service="web"}')["result"]) == 2)
-
-    killed = time.monotonic()
-    first.process.kill()
-    second.process.kill()
-    wait_for_targets({first: "down"})
-    assert time.monotonic() - killed >= 10

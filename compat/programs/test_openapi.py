@@ -1,6 +1,7 @@
 """schemathesis generates requests from the agent's OpenAPI file, and none gets status 500 without a reason."""
 
 import json
+import re
 import socket
 from pathlib import Path
 
@@ -42,6 +43,8 @@ def test_no_request_gets_status_500(processes, tenure):
         str(schema),
         f"--url={tenure.agent.url}",
         "--checks=not_a_server_error,status_500_is_consuls",
+        # It would stop the agent.
+        "--exclude-path=/v1/agent/leave",
         "--max-examples=50",
         "--max-redirects=0",
         "--request-timeout=60",
@@ -64,7 +67,7 @@ def test_no_request_gets_status_500(processes, tenure):
     for route in ("/v1/agent/check/update/{*check}", "/api/v1/session/rotate", "/api/v1/config/{app}", "/v1/session/renew/{session}"):
         assert any(f'"{route}"' in line and '"200"' in line for line in metrics.splitlines()), f"{route} never succeeded"
     failed = [line for line in metrics.splitlines() if '"500"' in line]
-    assert all('"/v1/session/' in line or '"/v1/kv/' in line for line in failed), failed
+    assert all(re.search('"/v1/(session|kv|agent/force-leave)/', line) for line in failed), failed
     assert tenure.agent.get("/health").ok
     # A panic can look like status 503.
     assert not [log.name for log in processes.directory.glob("*.err") if "panicked" in log.read_text(errors="replace")]

@@ -49,6 +49,28 @@ def test_it_registers_and_deregisters(client):
     wait_for("the deregistration", lambda: ids(client) == ["web-2"])
 
 
+def test_it_registers_an_external_service(client):
+    service = {"Service": "web", "ID": "hosted", "Port": 443}
+    check = {"CheckID": "ping", "Name": "ping", "Status": "passing", "ServiceID": "hosted"}
+    assert client.catalog.register("cloud", "127.0.0.9", service=service, check=check)
+    wait_for("the instance", lambda: ids(client, passing=True) == ["hosted"])
+    (found,) = client.catalog.service("web")[1]
+    assert (found["Node"], found["Address"], found["ServicePort"]) == ("cloud", "127.0.0.9", 443)
+
+    assert client.catalog.register("cloud", "127.0.0.9", check={**check, "Status": "critical"})
+    wait_for("the failure", lambda: status(client) == ["critical"])
+    assert client.catalog.deregister("cloud")
+    wait_for("the deregistration", lambda: not ids(client) and client.catalog.node("cloud")[1] is None)
+
+
+def test_it_selects_instances_by_their_nodes(registry, client):
+    client.agent.service.register("web", "web-1")
+    registry.add_agent(meta={"rack": "7"}).put("/v1/agent/service/register", {"Name": "web", "ID": "web-2"}).raise_for_status()
+    wait_for("both instances", lambda: ids(client) == ["web-1", "web-2"])
+    wait_for("the metadata", lambda: ids(client, node_meta={"rack": "7"}) == ["web-2"])
+    assert ids(client, node_meta={"rack": "8"}) == []
+
+
 def test_it_reports_health(client):
     client.agent.service.register("web", check=consul.Check.ttl("10m"))
     wait_for("the first status", lambda: status(client) == ["critical"])

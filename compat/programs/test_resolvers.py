@@ -122,7 +122,7 @@ def test_the_example_works(agent, registry):
     commands = commands.replace("localhost:8500", f"127.0.0.1:{agent.port}").replace("8600", str(agent.dns_port))
     put, queries = commands.split("\n", 1)
     run("bash", "-ec", put)
-    expected = output.replace("addr.", registry.pick(consul="addr.dc1.", tenure="addr."))
+    expected = output.replace("addr.", registry.pick_by_flag(consul="addr.dc1.", without_flag="addr."))
     wait_for("the output", lambda: run("bash", "-ec", queries) == expected)
 
 
@@ -167,7 +167,7 @@ def test_an_answer_that_needs_tcp_is_complete(request, registry, agent, forward_
     register(agent, "web", *addresses)
     port = forward_to(agent)
     # Over UDP, Consul returns a subset without the flag for truncation.
-    expected = registry.pick(consul=range(3, 151), tenure=[150])
+    expected = registry.pick_by_flag(consul=range(3, 151), without_flag=[150])
     assert len(short(port, "web.service.consul")) in expected
     assert len(short(port, "_web._tcp.service.consul", "SRV")) in expected
 

@@ -1,4 +1,4 @@
-"""Web servers for tests of the agent: instances of a service, and nginx."""
+"""Web servers for tests of the agent: instances of a service, nginx and HAProxy."""
 
 import socket
 import sys
@@ -37,6 +37,12 @@ def start_nginx(processes: Processes, http_block: str, port: int) -> None:
     # Without workers, nginx keeps our user. As root it still looks up their group, and its default may not exist.
     config.write_text(f"daemon off; master_process off; user root; pid pid; events {{}}\nhttp {{\naccess_log off;\n{paths}{http_block}}}\n")
     wait_for_port(processes.start("nginx", "nginx", "-p", directory, "-c", config, "-e", "stderr"), port)
+
+
+def start_haproxy(processes: Processes, text: str, port: int) -> None:
+    config = processes.directory / "haproxy.cfg"
+    config.write_text(text)
+    wait_for_port(processes.start("haproxy", "haproxy", "-n", "100", "-f", config), port)
 
 
 def wait_for_port(process: Process, port: int) -> None:

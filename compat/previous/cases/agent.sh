@@ -131,4 +131,14 @@ api POST /api/v1/namespaces/shop/session/rotate '' --header "Authorization: Bear
 api DELETE /api/v1/namespaces/shop/session '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
 api DELETE '/api/v1/namespaces/shop/sessions?user=eve' # after 540c66fa
 tenure session namespaces # after 540c66fa
+api PUT /v1/catalog/register '{"Node":"cloud","Address":"127.0.0.9","Service":{"Service":"hosted"}}' # after 540c66fa
+api GET '/v1/catalog/service/hosted?filter=Node==cloud' # after 540c66fa
+api PUT /v1/catalog/deregister '{"Node":"cloud"}' # after 540c66fa
+api PUT /v1/agent/force-leave/a # after 540c66fa
 stop agent
+
+# Another agent, because `leave` stops it.
+spawn leaver tenure agent --listen "127.0.0.1:$PORT9" --dns off --state-dir leaver --node b # setup
+await api GET /health # setup
+api PUT /v1/agent/reload # after 540c66fa
+api PUT /v1/agent/leave # after 540c66fa
