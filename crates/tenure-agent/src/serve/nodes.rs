@@ -28,14 +28,17 @@ use super::{
     copies::{
         catalog::Catalog,
         history::{self, KeyHistory},
-        index::Source,
+        index::{Positions, Source},
     },
     local::Local,
     problem::{Problem, Result},
     settings::Settings,
 };
 pub(super) use crate::services::node::Node;
-use crate::services::{KeyChanges, node::NODES};
+use crate::services::{
+    KeyChanges,
+    node::{NODES, NODES_AND_RECORDS, NodeRecord},
+};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The server logs each refusal. A caller who needs the list ends this pause.
@@ -43,9 +46,6 @@ const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(600);
 
 /// How long a request waits until the copy shows its write.
 const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// The prefix of both the agents' keys and the records, so that one copy has them at the same revision.
-const NODES_AND_RECORDS: &str = "/consul/node";
 
 /// Why an agent asks its program to stop it; see [`Agent::ended`](super::Agent::ended).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -76,6 +76,8 @@ pub(super) struct Nodes {
     /// From the loss of this node's lease until the agent reaches the cluster again.
     loss: watch::Sender<Option<Problem>>,
     roster: Mutex<Roster>,
+    /// Whether the agent's user may read only the keys of running agents.
+    lacks_records: watch::Sender<bool>,
     /// The revision of `roster`, or 0 before the first read.
     revision: watch::Sender<i64>,
     members: watch::Sender<Members>,
@@ -104,6 +106,7 @@ impl Nodes {
             own: watch::Sender::new(None),
             loss: watch::Sender::new(None),
             roster: Mutex::default(),
+            lacks_records: watch::Sender::default(),
             revision: watch::Sender::default(),
             members: watch::Sender::default(),
             is_own_pinned: watch::Sender::default(),
@@ -155,6 +158,16 @@ impl Nodes {
         self.members.borrow().clone()
     }
 
+    /// Fails if the members have no metadata because the agent may not read it.
+    pub(super) fn require_records(&self) -> Result<()> {
+        if *self.lacks_records.borrow() {
+            return Err(Problem::forbidden(
+                "the agent's user may not read the metadata of nodes; allow /consul/, and restart the agent",
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) fn member(&self, name: &str) -> Option<Arc<Member>> {
         super::member::find(&self.members.borrow(), name).cloned()
     }
@@ -171,7 +184,7 @@ impl Nodes {
         }
     }
 
-    /// While it is pinned, this agent's node is shown as alive and with its current checks. Call it again when they change.
+    /// While it is pinned, this agent's node is shown as alive, with its current address and checks. Call it again when they change.
     pub(super) fn pin_own(&self, is_pinned: bool) {
         if self.is_own_pinned.send_replace(is_pinned) || is_pinned {
             let members =
@@ -185,7 +198,9 @@ impl Nodes {
             return member;
         }
         let checks = self.local.node_checks().borrow().clone();
-        Arc::new(Member { status: MemberStatus::Alive, checks, ..Member::clone(&member) })
+        let mut own = Member { status: MemberStatus::Alive, checks, ..Member::clone(&member) };
+        own.record.address = self.local.node.address.get().to_owned();
+        Arc::new(own)
     }
 
     /// Waits until the first read has succeeded or failed, unless saved members are shown.
@@ -216,6 +231,11 @@ impl Nodes {
     /// All running agents.
     pub(super) fn agents(&self) -> Vec<Node> {
         self.roster().agents().cloned().collect()
+    }
+
+    /// The records of all stopped agents, also without `--like-consul`.
+    pub(super) fn stopped(&self) -> Vec<NodeRecord> {
+        self.roster().members().iter().filter(|one| one.is_down()).map(|one| one.record.clone()).collect()
     }
 
     /// Whether this is the first running agent in the list, which cleans up sessions for the whole cluster. If a full store keeps all
@@ -261,6 +281,8 @@ impl Nodes {
             let is_forbidden = problem.is_forbidden();
             if is_forbidden {
                 self.restore(Vec::new());
+                // It then has the indexes of an agent that has found no nodes.
+                self.catalog.list().advance([(Source::Nodes, Positions::default())]);
             }
             is_needed.mark_unchanged();
             let was_listed = matches!(self.own.send_replace(Some(Err(problem.clone()))), Some(Ok(_)));
@@ -280,6 +302,7 @@ impl Nodes {
             Err(error) if error.is_permission_denied() => (open(NODES).await?, false),
             copy => (copy?, true),
         };
+        self.lacks_records.send_replace(!has_records);
         let mut changes = copy.follow();
         let prefix = if has_records { NODES_AND_RECORDS } else { NODES };
         let history = KeyHistory::start(&self.client, prefix, Source::Nodes);

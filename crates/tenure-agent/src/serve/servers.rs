@@ -13,7 +13,7 @@ use std::{
 };
 
 use hyper::Uri;
-use tenure_client::Client;
+use tenure_client::{Client, Put};
 use tokio::{sync::watch, time::sleep};
 
 use super::{
@@ -29,9 +29,13 @@ use crate::{
 
 pub(super) const SERVICE: &str = "consul";
 
-/// Every agent asks every member, also over weak links.
+/// Every agent asks every member, also over weak links. After a change, the pause starts at [`RETRY_PAUSE`], and doubles.
 const PAUSE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// A change of the members has no revision, so it gives the agent local indexes. This key is in the range of the nodes. Writing it raises
+/// the shared indexes of all agents above the local ones.
+const CHANGE_KEY: &str = "/consul/node-change";
 
 #[derive(Default)]
 pub(super) struct Servers {
@@ -67,37 +71,56 @@ impl Servers {
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
         };
-        self.replace(first.into_iter().map(|member| (member.into(), true)), &catalog);
+        let has_changed = self.replace(first.into_iter().map(|member| (member.into(), true)), &catalog);
+        let mut unwritten_count = usize::from(has_changed);
+        let mut pause = PAUSE;
         let connections = Connections::default();
         loop {
             // An outage keeps the last list, as for all other services.
             if let Ok(cluster) = cluster_through(&client, &connections).await {
                 let members = cluster.members.into_iter().map(|one| (one.member, one.status.is_some()));
-                self.replace(members, &catalog);
+                if self.replace(members, &catalog) {
+                    unwritten_count += 1;
+                    pause = RETRY_PAUSE;
+                }
             }
-            sleep(PAUSE).await;
+            while unwritten_count > 0
+                && !client.put(Put::new(CHANGE_KEY, "")).await.is_err_and(|error| error.is_transient())
+            {
+                unwritten_count -= 1;
+            }
+            sleep(pause).await;
+            pause = PAUSE.min(2 * pause);
         }
     }
 
-    /// Takes the members, and whether each answers.
-    fn replace(&self, members: impl Iterator<Item = (Member, bool)>, catalog: &Catalog) {
+    /// Takes the members, and whether each answers. Returns whether that has caused local indexes.
+    fn replace(&self, members: impl Iterator<Item = (Member, bool)>, catalog: &Catalog) -> bool {
         let mut new: Vec<_> = members.filter_map(|(member, answers)| instance(&member, answers)).collect();
         new.sort_by(|one, other| one.id.cmp(&other.id));
         let old = self.instances.send_replace(new.clone());
         let has_changed = old.iter().map(|one| &one.instance).ne(new.iter().map(|one| &one.instance));
-        if has_changed && self.was_read.load(Ordering::Relaxed) {
-            catalog.list().note_local_change(SERVICE);
+        let needs_index = has_changed && self.was_read.load(Ordering::Relaxed);
+        if needs_index {
+            let [old, new] = [&old, &new].map(|all| all.iter().map(|one| (&one.id, &one.record.address)));
+            catalog.list().note_local_change(SERVICE, old.ne(new));
         }
+        needs_index
     }
 }
 
 /// `None` for a member that has never started.
 fn instance(member: &Member, answers: bool) -> Option<Arc<CheckedInstance>> {
     let url: Uri = member.client_urls.iter().find_map(|url| url.parse().ok())?;
+    // This is the default. DNS would answer it with an alias, and without an address.
+    let address = match url.host()? {
+        "localhost" => "127.0.0.1",
+        host => host.trim_matches(['[', ']']),
+    };
     let details = Details { uses_node_address: true, ..Details::default() };
     let details = serde_json::to_string(&details).expect("all keys are texts");
     let record = Record {
-        address: url.host()?.trim_matches(['[', ']']).to_owned(),
+        address: address.to_owned(),
         port: url.port_u16(),
         tags: Vec::new(),
         meta: BTreeMap::from([(DETAILS.to_owned(), details)]),

@@ -9,7 +9,7 @@ use crate::serve::{
     context::Context,
     copies::{
         catalog::{OUTDATED_AFTER, Scope, check_age},
-        index::{INDEX_MAX, is_shared},
+        index::is_shared,
     },
     fields::Fields,
     http::call::{Builder, Call, Response, invalid_parameter},
@@ -24,7 +24,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 /// apart, and must give up within the lock delay of 15 s.
 const OUTAGE_WAIT: Duration = Duration::from_millis(250);
 
-/// A query whose index is ahead of the agent's waits at least this long. So a client cannot spin between agents whose indexes differ.
+/// A query from an agent that may be ahead waits at least this long. So a client cannot spin between agents whose indexes differ.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) struct Read {
@@ -63,10 +63,12 @@ impl Read {
 
     /// Fails if a copy of this age must not answer.
     pub(super) fn check_age(&self, age: Duration) -> Result<()> {
-        if self.is_consistent && age >= OUTDATED_AFTER {
-            return Err(Problem::unavailable("No cluster leader; the agent's log says why"));
-        }
         check_age(age, self.max_stale).map_err(retryable)
+    }
+
+    /// The index of an answer from the copy of the services.
+    pub(super) fn index(&self, agent: &Context, scope: &Scope) -> u64 {
+        agent.catalog.list().index_for(scope, self.seen)
     }
 
     /// Waits until the copy of the services has something new for the client, or the time is over.
@@ -76,10 +78,11 @@ impl Read {
         scope: &Scope,
         service: Option<&str>,
     ) -> Result<()> {
-        let Some(seen) = self.seen.filter(|seen| *seen < INDEX_MAX) else { return Ok(()) };
-        let current = || agent.catalog.list().consul_index(scope);
+        let Some(seen) = self.seen else { return Ok(()) };
+        let current = || self.index(agent, scope);
         let mut subscription = agent.catalog.subscribe(scope.clone());
-        if current() > seen {
+        let index = current();
+        if index > seen || index < seen && !agent.catalog.list().is_plausible(seen) {
             return Ok(());
         }
         let asked_at = Instant::now();

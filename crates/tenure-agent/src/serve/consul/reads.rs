@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
+use tokio::time::timeout;
 
 use super::{
     filter::shape::Shape,
@@ -25,6 +26,9 @@ use crate::{
     services::check_name,
 };
 
+/// How long a consistent read waits for the cluster if the copy may answer instead.
+const OPTIONAL_READ_WAIT: Duration = Duration::from_secs(1);
+
 pub(super) struct CatalogRead<'a> {
     call: &'a Call,
     read: Read,
@@ -34,6 +38,8 @@ pub(super) struct CatalogRead<'a> {
     pub(super) scope: Scope,
     /// Whether the agent must join the list of nodes first.
     pub(super) needs_nodes: bool,
+    /// Whether it is one of the routes that list nodes.
+    pub(super) lists_nodes: bool,
     /// Which of the scope's cached responses the request gets, if it has no selection.
     pub(super) cache_slot: Option<usize>,
 }
@@ -48,8 +54,17 @@ impl<'a> CatalogRead<'a> {
     pub(super) fn without_details(call: &'a Call, scope: Scope, row: &'static Shape) -> Result<Self> {
         let read = Read::with_selection(call)?;
         let selection = Selection::of(call, row)?;
-        let needs_nodes = selection.has_node_meta();
-        Ok(CatalogRead { call, read, service: None, selection, scope, needs_nodes, cache_slot: None })
+        let needs_nodes = selection.reads_node_meta();
+        Ok(CatalogRead {
+            call,
+            read,
+            service: None,
+            selection,
+            scope,
+            needs_nodes,
+            lists_nodes: false,
+            cache_slot: None,
+        })
     }
 
     /// For the service in the path.
@@ -64,14 +79,14 @@ impl<'a> CatalogRead<'a> {
         render: impl FnOnce(&Snapshot, &Selection) -> Bytes + Send + 'static,
     ) -> Result<Response> {
         let age = self.wait().await?;
-        let CatalogRead { call, read, service, selection, scope, cache_slot, .. } = self;
+        let CatalogRead { call, read, service, selection, scope, lists_nodes, cache_slot, .. } = self;
         let agent = &call.agent;
         // The data can be newer than this index, but never older. So the client misses no change.
-        let index = agent.catalog.list().consul_index(&scope);
+        let index = read.index(agent, &scope);
         let respond = |body, age| with_index(encoded(body), index, age);
-        // Callers without a token must not cause large reads.
-        if read.is_consistent && call.caller.may(Need::ServiceLists) {
-            let list = Box::pin(read_cluster(agent, service)).await?;
+        if read.is_consistent
+            && let Some(list) = Box::pin(read_consistently(call, service, lists_nodes)).await?
+        {
             let body = selection.render(agent, || Snapshot::new(call, &list, service), render).await?;
             return Ok(respond(body, Duration::ZERO));
         }
@@ -102,6 +117,9 @@ impl<'a> CatalogRead<'a> {
             }
             agent.nodes.until_read().await;
         }
+        if self.selection.reads_node_meta() {
+            agent.nodes.require_records()?;
+        }
         self.read.until_newer(agent, &self.scope, self.service).await?;
         agent.catalog.age(self.service).await
     }
@@ -114,6 +132,25 @@ async fn join(agent: &Context) -> Result<()> {
         return Ok(());
     }
     agent.nodes.join().await.or_else(|problem| if problem.is_store_full() { Ok(()) } else { Err(problem) })
+}
+
+/// `None` if the copy answers instead. Without `--like-consul`, callers without a token and readers of nodes rely on that during an
+/// outage. The saved copy never answers.
+async fn read_consistently(call: &Call, service: Option<&str>, lists_nodes: bool) -> Result<Option<List>> {
+    let agent = &call.agent;
+    let is_lenient = !agent.settings.like_consul && agent.catalog.has_read(service);
+    // Callers without a token must not cause large reads.
+    if !call.caller.may(Need::ServiceLists) {
+        let no_leader = || Problem::unavailable("No cluster leader; the agent's log says why");
+        return (is_lenient || !agent.is_cut_off()).then_some(None).ok_or_else(no_leader);
+    }
+    if !(is_lenient && lists_nodes) {
+        return read_cluster(agent, service).await.map(Some);
+    }
+    if agent.is_cut_off() {
+        return Ok(None);
+    }
+    Ok(timeout(OPTIONAL_READ_WAIT, read_cluster(agent, service)).await.ok().and_then(Result::ok))
 }
 
 async fn read_cluster(agent: &Context, service: Option<&str>) -> Result<List> {

@@ -19,8 +19,8 @@ use tokio::{
 };
 
 pub(in crate::serve) use self::list::List;
-use super::history::History;
 pub(in crate::serve) use super::index::Scope;
+use super::{history::History, index::SavedIndexes};
 use crate::{
     serve::{
         instance::CheckedInstance,
@@ -91,11 +91,14 @@ impl Catalog {
 
     /// Returns the age of the copy of a service, or of all. It waits if the first copy is being read.
     pub(in crate::serve) async fn age(self: &Arc<Self>, service: Option<&str>) -> Result<Duration> {
-        if let Some(Ok(confirmed_at)) = *self.all.borrow() {
+        if self.started_at.borrow().is_some()
+            && let Some(Ok(confirmed_at)) = *self.all.borrow()
+        {
             return Ok(confirmed_at.elapsed());
         }
         // The box keeps the futures of all queries small.
         let confirmed_at = Box::pin(async {
+            self.until_started().await;
             tokio::select! {
                 biased;
                 read = self.confirmed_at(service) => match read {
@@ -144,6 +147,12 @@ impl Catalog {
         }
     }
 
+    /// Whether this process has read the list of a service, or of all, from the cluster.
+    pub(in crate::serve) fn has_read(&self, service: Option<&str>) -> bool {
+        let single = || self.singles().get(service?)?.0.borrow().clone();
+        matches!(*self.all.borrow(), Some(Ok(_))) || matches!(single(), Some(Ok(_)))
+    }
+
     /// Whether the agent's user may not read all services.
     fn is_limited(&self) -> bool {
         matches!(&*self.all.borrow(), Some(Err(problem)) if problem.is_forbidden())
@@ -160,7 +169,12 @@ impl Catalog {
     }
 
     /// Adds the instances of the saved copy, unless the cluster has answered for their service.
-    pub(in crate::serve) fn restore(&self, mut saved: Coverage, instances: Vec<Change>) {
+    pub(in crate::serve) fn restore(
+        &self,
+        mut saved: Coverage,
+        instances: Vec<Change>,
+        indexes: Option<SavedIndexes>,
+    ) {
         let read = self.coverage();
         saved.retain(|service, _| !read.contains_key(&None) && !read.contains_key(service));
         if self.is_limited() {
@@ -171,6 +185,7 @@ impl Catalog {
                 self.list().apply(one);
             }
         }
+        self.list().restore_indexes(indexes.filter(|_| read.is_empty() && !saved.is_empty()));
         *self.saved() = saved;
     }
 

@@ -17,6 +17,9 @@ use crate::services::{Causes, Follower};
 /// A change waits this long for its position. After that, it is shown with a local index.
 pub(in crate::serve) const WAIT_MAX: Duration = Duration::from_millis(500);
 
+/// The first copy waits longer. It needs more of the history, and its local indexes are lower than those before the restart.
+const FIRST_WAIT_MAX: Duration = Duration::from_secs(2);
+
 /// How often to ask what the cluster has forgotten.
 const POLL_EVERY: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -60,7 +63,7 @@ impl History {
                 self.lateness.look_up(leases),
             )
         };
-        let _ = timeout(WAIT_MAX, answers).await;
+        let _ = timeout(if is_first { FIRST_WAIT_MAX } else { WAIT_MAX }, answers).await;
         let is_complete = self.instances.is_complete() && self.maintenance.is_complete();
         let Some(has_timeline) = self.lateness.has_timeline().filter(|_| is_complete) else {
             return Explanation::default();

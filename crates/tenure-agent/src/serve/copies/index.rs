@@ -3,27 +3,35 @@
 //! A *shared* index is even. It follows from the cluster's history, so all agents have the same. If an answer changes in a way that the
 //! history does not show, it gets the next odd number: a *local* index. Decision 39 has the reasons.
 
+mod saved;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicU64, Ordering},
     time::{SystemTime, UNIX_EPOCH},
 };
 
+pub(in crate::serve) use self::saved::SavedIndexes;
+
 /// Shared indexes exceed the Unix time in milliseconds, which an agent uses until it has read the history. Older agents always use it.
 const SHARED_MIN: u64 = 10_000_000_000_000;
 
 /// Clients in JavaScript cannot read higher numbers.
-pub(in crate::serve) const INDEX_MAX: u64 = 1 << 53;
+const INDEX_MAX: u64 = 1 << 53;
 
 /// A restore sets the revision to the Unix time in microseconds. Counting from June 2025 keeps indexes below [`INDEX_MAX`] until 2070.
 const RESTORED_REVISION_MIN: u64 = 1_750_000_000_000_000;
+
+/// How far the revisions of another agent can be above this one's floor, and how far its dates can be from this one's clock.
+const LEAD_REVISIONS_MAX: u64 = 100_000;
+const LEAD_MS_MAX: u64 = 24 * 3600 * 1000;
 
 /// A part of the list of services that has its own index.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::serve) enum Scope {
     /// With the name in lower case. As in DNS and in Consul, the case of names does not matter.
     Service(String),
-    /// Which instances exist, and their tags.
+    /// Which instances exist, and their tags and addresses.
     Members,
     Everything,
 }
@@ -60,6 +68,8 @@ pub(in crate::serve) struct Indexes {
     lateness_floor: u64,
     /// The scopes that the current batch has changed.
     batch: Option<BTreeSet<Scope>>,
+    /// They replace all others until the history of both instances and nodes is read.
+    saved: Option<SavedIndexes>,
 }
 
 #[derive(Default)]
@@ -71,9 +81,12 @@ struct Entry {
 /// Returns a number for a change in this process. It follows the clock, so that these numbers also grow across restarts.
 pub(in crate::serve) fn next() -> u64 {
     static LATEST: AtomicU64 = AtomicU64::new(0);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64);
-    LATEST.fetch_max(now, Ordering::Relaxed);
+    LATEST.fetch_max(unix_ms(), Ordering::Relaxed);
     LATEST.fetch_add(1, Ordering::Relaxed) + 1
+}
+
+fn unix_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as u64)
 }
 
 pub(in crate::serve) fn is_shared(index: u64) -> bool {
@@ -111,10 +124,45 @@ impl Indexes {
             revision_floor: 0,
             lateness_floor: 0,
             batch: None,
+            saved: None,
         }
     }
 
     pub(super) fn get(&self, scope: &Scope) -> u64 {
+        self.saved.as_ref().map_or_else(|| self.computed(scope), |saved| saved.get(scope))
+    }
+
+    /// Whether another agent of this cluster can have this index, which is higher than this agent's.
+    pub(super) fn is_plausible(&self, index: u64) -> bool {
+        if !self.is_read[Source::Instances as usize] {
+            return index < INDEX_MAX;
+        }
+        let sum = index.saturating_sub(SHARED_MIN) / 2;
+        // All sources but one have revisions.
+        let revisions =
+            (SOURCE_COUNT as u64 - 1) * (self.revision_floor % RESTORED_REVISION_MIN + LEAD_REVISIONS_MAX);
+        sum <= revisions + self.term(&self.everything, Source::Lateness)
+            || sum.abs_diff(unix_ms()) <= revisions + LEAD_MS_MAX
+    }
+
+    pub(super) fn to_save(&self) -> SavedIndexes {
+        self.saved.clone().unwrap_or_else(|| SavedIndexes {
+            services: self
+                .services
+                .iter()
+                .map(|(name, entry)| (name.clone(), self.of_entry(entry)))
+                .collect(),
+            other_services: self.of_entry(&Entry::default()),
+            members: self.computed(&Scope::Members),
+            everything: self.computed(&Scope::Everything),
+        })
+    }
+
+    pub(super) fn restore(&mut self, saved: Option<SavedIndexes>) {
+        self.saved = saved;
+    }
+
+    fn computed(&self, scope: &Scope) -> u64 {
         let all = &self.everything;
         match scope {
             Scope::Service(name) => self.of_entry(self.services.get(name).unwrap_or(&Entry::default())),
@@ -145,11 +193,14 @@ impl Indexes {
 
     /// Gives a scope a local index. Any later position gives it a shared one again, unless it had several local changes.
     pub(super) fn note_change(&mut self, scope: Scope) {
-        if let Some(batch) = &mut self.batch {
-            batch.insert(scope);
+        let is_new = self.batch.as_mut().is_none_or(|batch| batch.insert(scope.clone()));
+        if let Some(saved) = self.saved.as_mut().filter(|_| is_new) {
+            saved.note_change(&scope);
+        }
+        if self.batch.is_some() {
             return;
         }
-        let local = local_after(self.get(&scope));
+        let local = local_after(self.computed(&scope));
         match scope {
             Scope::Service(name) => self.services.entry(name).or_default().local = local,
             Scope::Members => self.members_local = local,
@@ -172,6 +223,9 @@ impl Indexes {
         let at = source as usize;
         let raise = |entry: &mut Entry, position| entry.positions[at] = entry.positions[at].max(position);
         self.is_read[at] = true;
+        if self.is_read[Source::Instances as usize] && self.is_read[Source::Nodes as usize] {
+            self.saved = None;
+        }
         raise(&mut self.everything, last);
         for (name, position) in by_service {
             raise(self.services.entry(name).or_default(), position);

@@ -10,7 +10,7 @@ use super::{
     clock::Reading,
     folder::{Folder, MANIFEST, NODES, SERVERS, SERVICES, set_file},
 };
-use crate::serve::settings::Settings;
+use crate::serve::{copies::index::SavedIndexes, settings::Settings};
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -21,6 +21,7 @@ pub(super) struct Manifest {
     pub(super) services: Vec<(Option<String>, i64)>,
     /// The same for sets.
     pub(super) sets: BTreeMap<String, i64>,
+    pub(super) indexes: Option<SavedIndexes>,
 }
 
 /// A restored or reinstalled cluster can keep its ID, but gets another history ID. etcd has none.

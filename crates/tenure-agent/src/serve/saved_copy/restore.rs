@@ -1,7 +1,7 @@
 //! At the start of the agent, reads all that the saved copy has from the cluster again. If the cluster does not answer in time, it puts the
 //! saved data into the agent's copies in memory. So a normal restart serves no old data.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,6 +24,8 @@ const CONTACT_WAIT: Duration = Duration::from_secs(1);
 /// An available cluster gets this time to send the data.
 const READ_WAIT: Duration = Duration::from_secs(4);
 
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
 pub(super) async fn offer_sets(agent: &Context, folder: &Folder, clock: Clock, found: &Manifest) {
     for (name, ms) in &found.sets {
         let confirmed_at = confirmed_at(clock, *ms);
@@ -34,13 +36,28 @@ pub(super) async fn offer_sets(agent: &Context, folder: &Folder, clock: Clock, f
     }
 }
 
-pub(super) async fn run(agent: &Context, folder: &Folder, clock: Clock, found: Option<&Manifest>) {
+pub(super) async fn run(
+    agent: &Context,
+    folder: &Folder,
+    clock: Clock,
+    found: Option<&Manifest>,
+    was_cut_off: bool,
+) {
     let saved = found.iter().flat_map(|found| &found.services);
     let coverage = saved.map(|(service, ms)| (service.clone(), confirmed_at(clock, *ms))).collect();
-    tokio::join!(catalog(agent, folder, coverage), agent.sets.resume(until_overdue(agent)));
+    tokio::join!(
+        catalog(agent, folder, found, coverage, was_cut_off),
+        agent.sets.resume(until_overdue(agent))
+    );
 }
 
-async fn catalog(agent: &Context, folder: &Folder, coverage: Coverage) {
+async fn catalog(
+    agent: &Context,
+    folder: &Folder,
+    found: Option<&Manifest>,
+    coverage: Coverage,
+    was_cut_off: bool,
+) {
     let services = Vec::from_iter(coverage.keys().map(Option::as_deref).chain([None]));
     let reads = Vec::from_iter(services.into_iter().map(|service| agent.catalog.confirmed_at(service)));
     let is_needed = tokio::select! {
@@ -57,13 +74,27 @@ async fn catalog(agent: &Context, folder: &Folder, coverage: Coverage) {
             let servers = folder.read(SERVERS, |saved: SavedInstance| Ok(saved.into_change())).await;
             agent.servers.restore(List::of(servers.unwrap_or_default()).shared(None));
         }
-        agent.catalog.restore(coverage, instances);
+        agent.catalog.restore(coverage, instances, found.and_then(|found| found.indexes.clone()));
     }
-    if is_needed {
-        // The saved health of the agent's own instances must never be served.
+    if is_needed || was_cut_off {
+        // Neither the saved copy nor the cluster has the current health of the agent's own instances.
         own_instances::pin_all(agent).await;
     }
     agent.catalog.finish_start();
+}
+
+/// Reads what a discarded copy had from the new cluster, because programs may ask for it only when they boot.
+pub(super) async fn follow_again(agent: Arc<Context>, discarded: Manifest) {
+    for name in discarded.sets.keys() {
+        while agent.sets.follow(name).await.is_err_and(|why| why.is_unavailable()) {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+    for (service, _) in &discarded.services {
+        while agent.catalog.confirmed_at(service.as_deref()).await.is_err_and(|why| why.is_unavailable()) {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
 }
 
 async fn until_overdue(agent: &Context) {

@@ -2,6 +2,8 @@
 //!
 //! Before it saves changes, it asks the cluster for its identity. If that has changed, it deletes all files first. It writes the manifest
 //! last, so a crash can make data look older than it is, but never newer.
+//!
+//! The cluster can be replaced during an outage. So after an outage, nothing is added until the identity has arrived.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,6 +24,7 @@ use super::{
     folder::{Folder, MANIFEST, NODES, SERVERS, SERVICES, set_file},
     manifest::{Cluster, Manifest, Source},
     records::{SavedInstance, SavedSet},
+    restore,
 };
 use crate::serve::{
     context::Context,
@@ -49,8 +52,13 @@ pub(super) struct Writer {
     source: Source,
     /// What the folder contains. `None` if that is of no use.
     manifest: Option<Manifest>,
-    /// The cluster that has answered last. Until one has, nothing is added to the copy.
+    /// The cluster that has answered last.
     cluster: Option<Cluster>,
+    /// Whether it has answered since the start and since the last outage. Until then, nothing is added to the copy.
+    is_identified: bool,
+    was_cut_off: bool,
+    /// Reads the content of a discarded copy from the new cluster.
+    refills: JoinSet<()>,
     /// At most one request for the identity. On a slow link, its answer arrives during a later save.
     identity: JoinSet<Result<Cluster, ClientError>>,
     /// When this process saw one cluster replace another. Data counts only if it was confirmed later.
@@ -92,6 +100,9 @@ impl Writer {
             source,
             manifest,
             cluster: None,
+            is_identified: false,
+            was_cut_off: false,
+            refills: JoinSet::new(),
             replaced_at: None,
             written: Written::default(),
             catalog_budget: Budget::full(),
@@ -104,20 +115,37 @@ impl Writer {
 
     /// Saves all changes, even beyond the budgets.
     pub(super) async fn finish(mut self) {
+        self.lift_limits();
+        self.save().await;
+    }
+
+    fn lift_limits(&mut self) {
         self.catalog_budget = Budget::full();
         self.sets_budget = Budget::full();
         self.refresh_at = Instant::now();
         self.retry_at = None;
-        self.save().await;
     }
 
     pub(super) async fn save(&mut self) {
-        if self.cluster.is_none() || self.is_due() {
+        let is_cut_off = self.agent.is_cut_off();
+        if is_cut_off && !self.was_cut_off && self.is_identified {
+            // This is the last chance for changes that wait for a budget.
+            self.lift_limits();
+            self.write_if_due().await;
+            self.identity = JoinSet::new();
+        }
+        self.was_cut_off = is_cut_off;
+        self.is_identified &= !is_cut_off;
+        if !self.is_identified || self.is_due() {
             self.identify().await;
         }
         if let Some(Ok(Ok(cluster))) = self.identity.try_join_next() {
             self.adopt(cluster);
         }
+        self.write_if_due().await;
+    }
+
+    async fn write_if_due(&mut self) {
         if !self.is_due() {
             return;
         }
@@ -144,7 +172,7 @@ impl Writer {
             !is_covered(manifest, &coverage) || manifest.sets.keys().any(|name| !sets.contains_key(name));
         let has_changes = self.has_new_catalog(&coverage) && !self.catalog_budget.is_spent()
             || sets.iter().any(|(name, set)| self.is_new(name, set)) && !self.sets_budget.is_spent();
-        has_removals || has_changes && self.cluster.is_some() || self.refresh_at <= Instant::now()
+        has_removals || has_changes && self.is_identified || self.refresh_at <= Instant::now()
     }
 
     async fn identify(&mut self) {
@@ -157,16 +185,18 @@ impl Writer {
     }
 
     fn adopt(&mut self, cluster: Cluster) {
-        if self.manifest.take_if(|manifest| manifest.cluster != cluster).is_some() {
+        if let Some(discarded) = self.manifest.take_if(|manifest| manifest.cluster != cluster) {
             tracing::warn!("the cluster is another one, or was restored; replacing the saved copy");
             self.agent.catalog.forget_saved(None);
             self.agent.nodes.restore(Vec::new());
             self.agent.sets.forget_saved();
+            self.refills.spawn(restore::follow_again(Arc::clone(&self.agent), discarded));
         }
         if self.cluster.as_ref().is_some_and(|known| *known != cluster) {
             self.replaced_at = Some(Instant::now());
         }
         self.cluster = Some(cluster);
+        self.is_identified = true;
     }
 
     async fn write(&mut self) -> io::Result<()> {
@@ -180,6 +210,7 @@ impl Writer {
         self.written.sets.retain(|name, _| manifest.sets.contains_key(name));
         if !is_covered(&manifest, &self.coverage()) {
             manifest.services.clear();
+            manifest.indexes = None;
         }
         if manifest.services.is_empty() {
             self.written.catalog = None;
@@ -187,7 +218,7 @@ impl Writer {
         }
         // A full disk may still have room for the other files.
         let mut result = Ok(());
-        if self.cluster.is_some() {
+        if self.is_identified {
             manifest.source = self.source.clone();
             result = self.write_sets(sets, &mut manifest).await.and(self.write_catalog(&mut manifest).await);
         }
@@ -207,6 +238,7 @@ impl Writer {
             written: self.clock.read(),
             services: Vec::new(),
             sets: BTreeMap::new(),
+            indexes: None,
         })
     }
 
@@ -239,6 +271,7 @@ impl Writer {
 
     async fn write_catalog(&mut self, manifest: &mut Manifest) -> io::Result<()> {
         let coverage = self.coverage();
+        let indexes = (!coverage.is_empty()).then(|| self.agent.catalog.list().indexes_to_save());
         if self.has_new_catalog(&coverage) {
             if self.catalog_budget.is_spent() {
                 return Ok(());
@@ -253,6 +286,7 @@ impl Writer {
             self.write_nodes().await?;
             self.written.catalog = Some(version);
         }
+        manifest.indexes = indexes;
         manifest.services = coverage.into_iter().map(|(service, at)| (service, self.clock.ms(at))).collect();
         Ok(())
     }

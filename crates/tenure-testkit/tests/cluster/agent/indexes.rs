@@ -3,7 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
-use tenure_client::{Delete, KeyRange, Put, leases::NewLease};
+use tenure_agent::services;
+use tenure_client::{Delete, KeyRange, Login, Put, leases::NewLease};
 use tenure_testkit::{TestAgent, TestCluster, simulate};
 use tokio::time::{Instant, sleep};
 
@@ -48,11 +49,18 @@ async fn assert_same(cluster: &TestCluster, a: &TestAgent, b: &TestAgent, step: 
 }
 
 async fn put(cluster: &TestCluster, key: &str) -> i64 {
-    cluster.admin().put(Put::new(key.to_owned(), "10.0.0.1:80")).await.unwrap().header.unwrap().revision
+    cluster
+        .admin()
+        .put(Put::new(key.to_owned(), "10.0.0.1:80"))
+        .await
+        .expect("it is stored")
+        .header
+        .unwrap_or_default()
+        .revision
 }
 
 async fn delete(cluster: &TestCluster, prefix: &'static str) {
-    cluster.admin().delete(Delete::new(KeyRange::prefix(prefix))).await.unwrap();
+    cluster.admin().delete(Delete::new(KeyRange::prefix(prefix))).await.expect("it is deleted");
 }
 
 #[test]
@@ -146,7 +154,14 @@ fn a_foreign_index_neither_hides_changes_nor_causes_a_busy_loop() {
         let (_cluster, a, _) = start().await;
         let index = a.get(WEB).await.index();
         let of_older_agent = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
-        for (seen, seconds) in [(of_older_agent, 0..1), (index + 1, 2..9), (index + 1000, 2..9)] {
+        for (seen, seconds) in [
+            (of_older_agent, 0..1),
+            (index + 1, 2..9),
+            (index + 1000, 2..9),
+            (index + 2 * of_older_agent, 2..9),
+            (index + 1_000_000, 0..1),
+            (10 * index, 0..1),
+        ] {
             let asked_at = Instant::now();
             assert_eq!(a.get(&format!("{WEB}&index={seen}")).await.index(), index);
             assert!(seconds.contains(&asked_at.elapsed().as_secs()), "{seen}: {:?}", asked_at.elapsed());
@@ -211,5 +226,81 @@ fn agents_like_consul_agree_after_the_death_of_a_machine() {
         cluster.restart("dying");
         sleep(60 * SECOND).await;
         assert_same(&cluster, &dying, &b, "return").await;
+    });
+}
+
+/// Spring's catalog watch pauses between its queries, and refreshes its routes if the index differs.
+#[test]
+fn a_poller_keeps_its_index_until_its_answer_changes() {
+    for path in [WEB, "/v1/catalog/services", "/v1/catalog/nodes"] {
+        simulate(async move || {
+            let (cluster, a, _b) = start().await;
+            put(&cluster, "/services/web/1").await;
+            put(&cluster, "/services/db/1").await;
+            sleep(SECOND).await;
+            let seen = a.get(path).await.index();
+            let poll = format!("{}?index={seen}&wait=2s", path.trim_end_matches("?passing"));
+            if path == WEB {
+                a.put("/v1/catalog/register", json!({"Node": "x", "Address": "10.0.0.9"})).await.ok();
+            }
+            let critical = r#"{"address": "10.0.0.1", "port": 80, "health": "critical"}"#;
+            cluster.admin().put(Put::new("/services/db/1", critical)).await.unwrap();
+            sleep(SECOND).await;
+            let asked_at = Instant::now();
+            assert_eq!((a.get(&poll).await.index(), asked_at.elapsed().as_secs()), (seen, 2), "{path}");
+            cluster.admin().put(Put::new("/services/web/1", "10.0.0.2:80")).await.unwrap();
+            assert!(a.get(&poll).await.index() > seen, "{path}");
+        });
+    }
+}
+
+#[test]
+fn a_start_without_the_cluster_continues_from_the_saved_indexes() {
+    simulate(async || {
+        let (cluster, a, b) = start().await;
+        put(&cluster, "/services/db/1").await;
+        sleep(10 * SECOND).await;
+        let before = indexes(&b).await;
+        cluster.partition("b");
+        cluster.restart("b");
+        sleep(5 * SECOND).await;
+        assert_eq!(indexes(&b).await, before);
+        let query = b.block(DB).await;
+        delete(&cluster, "/services/db/").await;
+        cluster.heal("b");
+        assert!(query.reply().await.index() > before[1]);
+        sleep(20 * SECOND).await;
+        assert_same(&cluster, &a, &b, "return").await;
+    });
+}
+
+#[test]
+fn a_user_with_one_service_has_the_same_index_while_there_are_no_nodes() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        put(&cluster, "/services/web/1").await;
+        let ann = cluster.add_user("ann", services::key_ranges(Some("web")).unwrap()).await;
+        let a = cluster.agent_as("a", ann, |_| {}).await;
+        let b = cluster.agent_as("b", Login::password("root", "root"), |_| {}).await;
+        sleep(SECOND).await;
+        assert_eq!(a.get(WEB).await.index(), b.get(WEB).await.index());
+    });
+}
+
+#[test]
+fn agents_agree_after_one_has_seen_a_member_fail() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let a = cluster.agent_with("a", |settings| settings.like_consul = true).await;
+        let b = cluster.agent("b").await;
+        sleep(10 * SECOND).await;
+        let path = "/v1/health/service/consul";
+        let query = a.block(path).await;
+        cluster.kill("m3");
+        query.reply().await;
+        cluster.restart("m3");
+        sleep(15 * SECOND).await;
+        assert_eq!(a.get(path).await.index(), b.get(path).await.index());
+        assert_same(&cluster, &a, &b, "return").await;
     });
 }

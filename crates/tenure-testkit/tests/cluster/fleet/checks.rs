@@ -8,9 +8,6 @@ use tokio::time::{Instant, sleep};
 
 use super::machine::{CATCH_UP_TIME, Machine, SPREAD_TIME};
 
-/// With `--like-consul`, it includes the health of the members.
-const ALL_CHECKS: &str = "health/state/any";
-
 /// Runs forever. Panics if an application has a failed instance in its list after the deadline.
 pub(super) async fn check_deadlines(machines: Vec<Rc<Machine>>) {
     loop {
@@ -61,9 +58,8 @@ fn compare_list(observer: &Machine, machines: &[Rc<Machine>]) -> Result<(), Stri
 pub(super) async fn compare_answers(machines: &[Rc<Machine>]) -> Result<(), String> {
     let mut indexes = BTreeMap::new();
     let mut bodies = BTreeMap::new();
-    for route in ["health/service/NAME", "catalog/services", "catalog/nodes", ALL_CHECKS] {
-        for machine in machines.iter().filter(|one| route != ALL_CHECKS || !one.has_own_view_of_members.get())
-        {
+    for route in ["health/service/NAME", "catalog/services", "catalog/nodes", "health/state/any"] {
+        for machine in machines {
             let host = &machine.host;
             let path = format!("/v1/{}", route.replace("NAME", &machine.service));
             let reply = machine.agent.get(&path).await;

@@ -98,7 +98,7 @@ impl LeaderFault {
     pub(super) async fn run(self, cluster: &TestCluster, machines: &[Rc<Machine>]) {
         sleep_randomly().await;
         let leader = cluster.leader().await;
-        machines.iter().for_each(|machine| machine.note_fault_of_member());
+        machines.iter().for_each(|machine| machine.note_interruption());
         match self {
             LeaderFault::Crash => cluster.kill(leader),
             LeaderFault::Partition => cluster.partition(leader),

@@ -32,8 +32,6 @@ pub(super) struct Machine {
     /// The healthy instances in the last answer to the application. `None` after an error.
     pub(super) listed: RefCell<Option<BTreeSet<String>>>,
     pub(super) is_running: Cell<bool>,
-    /// With `--like-consul`, each agent probes the members itself. After a fault of a member, V6 does not cover the results.
-    pub(super) has_own_view_of_members: Cell<bool>,
     /// How long its instance stays healthy without the agent.
     healthy_for: Duration,
     offline_since: Cell<Option<Instant>>,
@@ -64,7 +62,6 @@ impl Machine {
             agent,
             listed: RefCell::default(),
             is_running: Cell::new(true),
-            has_own_view_of_members: Cell::new(false),
             healthy_for: critical_after.unwrap_or(TTL),
             offline_since: Cell::default(),
             failing_since: Cell::default(),
@@ -120,12 +117,7 @@ impl Machine {
         self.note_interruption();
     }
 
-    pub(super) fn note_fault_of_member(&self) {
-        self.has_own_view_of_members.set(self.like_consul);
-        self.note_interruption();
-    }
-
-    fn note_interruption(&self) {
+    pub(super) fn note_interruption(&self) {
         self.caught_up_at.set(Instant::now() + CATCH_UP_TIME);
     }
 

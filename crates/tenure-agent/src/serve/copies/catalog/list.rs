@@ -1,6 +1,7 @@
 //! The data in the agent's copy of the service list: the instances, the indexes that blocking queries wait on, and cached HTTP
 //! responses.
 
+mod given;
 mod pins;
 
 use std::{
@@ -16,7 +17,7 @@ use crate::{
     serve::{
         copies::{
             history::Explanation,
-            index::{self, Indexes, Positions, Scope, Source},
+            index::{self, Indexes, Positions, SavedIndexes, Scope, Source},
         },
         instance::CheckedInstance,
         local::{OwnInstance, split_id},
@@ -35,6 +36,8 @@ pub(in crate::serve) struct List {
     members: watch::Sender<u64>,
     everything: watch::Sender<u64>,
     indexes: Indexes,
+    /// See [`List::index_for`]. The last used index comes first.
+    given: BTreeMap<Scope, Vec<u64>>,
     /// The responses that depend only on [`Scope::Members`].
     pub(in crate::serve) responses: [Option<Bytes>; 2],
 }
@@ -62,6 +65,7 @@ impl List {
             members,
             everything,
             indexes: Indexes::new(),
+            given: BTreeMap::new(),
             responses: Default::default(),
         }
     }
@@ -104,9 +108,17 @@ impl List {
         }
     }
 
-    /// The value of `X-Consul-Index`. It grows with each change of the scope, but can also grow without one.
-    pub(in crate::serve) fn consul_index(&self, scope: &Scope) -> u64 {
-        self.indexes.get(scope)
+    /// See [`Indexes::is_plausible`].
+    pub(in crate::serve) fn is_plausible(&self, index: u64) -> bool {
+        self.indexes.is_plausible(index)
+    }
+
+    pub(in crate::serve) fn indexes_to_save(&self) -> SavedIndexes {
+        self.indexes.to_save()
+    }
+
+    pub(super) fn restore_indexes(&mut self, saved: Option<SavedIndexes>) {
+        self.indexes.restore(saved);
     }
 
     /// The number of the last change, as subscriptions report it. It has a meaning only in this process.
@@ -168,9 +180,10 @@ impl List {
         let old = position.ok().map(|at| &*listing.instances[at]);
         let new = (!is_removed).then(|| CheckedInstance::stored(instance, checks, revisions));
         let both = [old, new.as_ref()];
-        let [old_tags, new_tags] = both.map(|one| one.map(|one| &one.record.tags));
+        // A node that is not listed has the address of its instance.
+        let [old_member, new_member] = both.map(|one| one.map(|one| (&one.record.tags, &one.record.address)));
         let [old_content, new_content] = both.map(|one| one.map(|one| (&one.instance, &one.states)));
-        let has_other_members = old_tags != new_tags;
+        let has_other_members = old_member != new_member;
         let is_change = old_content != new_content;
         match (position, new) {
             (Ok(at), None) => drop(listing.instances.remove(at)),
@@ -193,7 +206,7 @@ impl List {
     /// Wakes the queries for nodes, and for the services on these nodes. The names must be in lower case.
     pub(in crate::serve) fn note_change_of_nodes(&mut self, names: &BTreeSet<String>) {
         let is_affected = |one: &CheckedInstance| {
-            split_id(&one.id).1.is_some_and(|node| names.contains(&node.to_lowercase()))
+            names.contains(&split_id(&one.id).1.unwrap_or(&one.record.address).to_lowercase())
         };
         let affected = self.services.iter().filter(|(_, listing)| listing.instances().any(is_affected));
         let services: Vec<_> = affected.map(|(name, _)| Scope::Service(name.clone())).collect();
@@ -203,7 +216,10 @@ impl List {
     }
 
     /// Wakes the queries for a service that the agent adds to its answers by itself.
-    pub(in crate::serve) fn note_local_change(&mut self, service: &str) {
+    pub(in crate::serve) fn note_local_change(&mut self, service: &str, has_other_members: bool) {
+        if has_other_members {
+            self.note_change(Scope::Members);
+        }
         self.note_change(Scope::service(service));
         self.note_change(Scope::Everything);
     }
@@ -219,6 +235,7 @@ impl List {
         };
         responses.fill(None);
         index.send_replace(index::next());
+        self.given.remove(&scope);
         self.indexes.note_change(scope);
     }
 

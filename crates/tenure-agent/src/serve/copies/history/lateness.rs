@@ -14,7 +14,7 @@ use tenure_client::{
 use tokio::{
     sync::{Notify, watch},
     task::JoinSet,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use super::{POLL_EVERY, RETRY_PAUSE, service_of};
@@ -117,35 +117,44 @@ impl State {
 
 async fn follow(client: Client, prefix: String, state: watch::Sender<State>, must_read: Arc<Notify>) {
     let mut after = String::new();
+    let mut poll_at = Instant::now();
     loop {
-        match read(&client, &prefix, &mut after, &state).await {
+        let is_poll = poll_at <= Instant::now();
+        match read(&client, &prefix, &mut after, is_poll, &state).await {
             Err(error) if error.is_transient() => {
                 tracing::debug!(%error, "cannot read the timeline of late leases");
                 sleep(RETRY_PAUSE).await;
             }
             result => {
                 state.send_modify(|state| state.has_timeline = Some(result.is_ok()));
-                let _ = timeout(POLL_EVERY, must_read.notified()).await;
+                if is_poll {
+                    poll_at = Instant::now() + POLL_EVERY;
+                }
+                let _ = timeout_at(poll_at, must_read.notified()).await;
             }
         }
     }
 }
 
-/// Reads the events that follow `after`, and moves it to the end of the timeline.
+/// Reads the events that follow `after`, and moves it to the end of the timeline. A poll also reads the floor.
 async fn read(
     client: &Client,
     prefix: &str,
     after: &mut String,
+    is_poll: bool,
     state: &watch::Sender<State>,
 ) -> Result<(), ClientError> {
     let kinds = vec!["late".to_owned(), "recovered".to_owned()];
     let newest = ListEventsRequest { kinds, ungrouped: true, limit: 1, ..ListEventsRequest::default() };
-    // Only a request without a position reports all gaps.
-    let head = client.list_events(newest.clone()).await?;
-    let lost = head.gaps.iter().filter(|gap| matches!(&*gap.cause, "dropped" | "restored"));
-    let floor = lost.map(|gap| gap.until_unix_ms.cast_unsigned()).max().unwrap_or(0);
-    state.send_modify(|state| state.floor = floor);
-    let mut has_more = !head.entries.is_empty() && head.position != *after;
+    let mut has_more = true;
+    if is_poll {
+        // Only a request without a position reports all gaps.
+        let head = client.list_events(newest.clone()).await?;
+        let lost = head.gaps.iter().filter(|gap| matches!(&*gap.cause, "dropped" | "restored"));
+        let floor = lost.map(|gap| gap.until_unix_ms.cast_unsigned()).max().unwrap_or(0);
+        state.send_modify(|state| state.floor = floor);
+        has_more = !head.entries.is_empty() && head.position != *after;
+    }
     while has_more {
         let request = ListEventsRequest {
             key_prefix: prefix.to_owned().into(),
