@@ -13,6 +13,7 @@
 //! # Ok(()) }
 //! ```
 
+mod abandoned;
 mod api;
 mod certificate;
 mod console;
@@ -35,8 +36,8 @@ mod own_instances;
 mod ports;
 mod problem;
 mod routes;
-mod servers;
 mod saved_copy;
+mod servers;
 mod settings;
 mod state_dir;
 mod tokens;
@@ -47,7 +48,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tenure_client::Client;
 use tokio::{task::JoinSet, time::sleep};
 
-use self::{certificate::Certificate, context::Context, saved_copy::SavedCopy, state_dir::StateDir, tokens::Tokens};
+use self::{
+    certificate::Certificate, context::Context, saved_copy::SavedCopy, state_dir::StateDir, tokens::Tokens,
+};
 pub use self::{
     consul_store::keys::CONSUL_PREFIX,
     nodes::Ending,
@@ -83,6 +86,7 @@ impl Agent {
         // The instances may wait for the node's name.
         tasks.spawn(Arc::clone(&context.nodes).run());
         context.local.start().await?;
+        let was_cut_off = own_instances::resume(&context);
         let saved_copy = Arc::new(SavedCopy::open(Arc::clone(&context)).await);
 
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
@@ -92,18 +96,23 @@ impl Agent {
         tasks.spawn(Arc::clone(&context.local).note_running());
         tasks.spawn(Arc::clone(&context.local).follow_stages());
         tasks.spawn(Arc::clone(&context.sessions).keep_evicting());
-        tasks.spawn(Arc::clone(&saved_copy).run());
-        tasks.spawn(own_instances::run(Arc::clone(&context)));
+        tasks.spawn(Arc::clone(&saved_copy).run(was_cut_off));
+        tasks.spawn(own_instances::run(Arc::clone(&context), was_cut_off));
         tasks.spawn(consul::session_invalidation::run(Arc::clone(&context)));
+        if context.settings.address.is_none() {
+            tasks.spawn(Arc::clone(&context).correct_address());
+        }
         if let Some(certificate) = &context.certificate {
             tasks.spawn(Arc::clone(certificate).follow());
         }
         if context.settings.like_consul {
             let servers = Arc::clone(&context.servers);
             tasks.spawn(servers.run(context.client.clone(), Arc::clone(&context.catalog)));
-        }
-        if context.settings.like_consul {
             tasks.spawn(Arc::clone(&context.local).remove_leftovers());
+        }
+        // The agent of a console writes only on request.
+        if context.settings.instance_count_max > 0 {
+            tasks.spawn(abandoned::run(Arc::clone(&context)));
         }
         if context.settings.strict_sessions {
             tasks.spawn(Arc::clone(&context.sessions).start_early(context.client.clone()));

@@ -147,6 +147,17 @@ impl Context {
         self.local.load_files().await.and(certificate)
     }
 
+    /// Whether the agent has noticed an outage.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.leader_poll.failure().is_some_and(|problem| problem.is_unavailable())
+            || self.catalog.is_outdated()
+    }
+
+    pub(super) async fn correct_address(self: Arc<Self>) {
+        self.leader_poll.until_success().await;
+        self.local.correct_address().await;
+    }
+
     /// Runs long work on another thread, because the agent's only thread also renews leases. One job runs at a time, which limits their
     /// memory.
     pub(super) async fn compute<T: Send + 'static>(

@@ -14,6 +14,7 @@ mod identity;
 mod leftovers;
 mod listed;
 mod node;
+mod outage;
 mod record;
 mod reload;
 mod removal;

@@ -10,6 +10,7 @@ use std::{
 };
 
 use tokio::{
+    sync::watch,
     task::coop::consume_budget,
     time::{Instant, sleep},
 };
@@ -34,31 +35,62 @@ enum Phase {
     CatchingUp { until: Instant },
 }
 
-pub(super) async fn run(agent: Arc<Context>) {
+/// Returns whether the last process ended before it had caught up after an outage. Call it while the list is still empty.
+pub(super) fn resume(agent: &Context) -> bool {
+    let removals = agent.local.pending_removals();
+    let was_cut_off = !removals.is_empty() || agent.local.has_noted_outage();
+    for name in removals.into_iter().filter(|name| agent.local.as_listed(name).is_none()) {
+        if let Some(fingerprint) = agent.local.fingerprint(&name) {
+            agent.catalog.list().pin_absent(name, fingerprint);
+        }
+    }
+    was_cut_off
+}
+
+pub(super) async fn run(agent: Arc<Context>, was_cut_off: bool) {
+    let (sender, mut phases) = watch::channel(if was_cut_off { Phase::CutOff } else { Phase::Connected });
+    // A slow disk must not delay the pins.
+    let keep_noting = async {
+        while phases.changed().await.is_ok() {
+            let is_ongoing = *phases.borrow() != Phase::Connected;
+            agent.local.note_outage(is_ongoing).await;
+        }
+    };
+    tokio::join!(keep_pinning(&agent, sender), keep_noting);
+}
+
+async fn keep_pinning(agent: &Context, phases: watch::Sender<Phase>) {
     let mut changes = agent.local.check_changes.subscribe();
     let mut list_changes = agent.catalog.subscribe(Scope::Everything);
     let mut node_changes = agent.local.node_checks();
-    let mut phase = Phase::Connected;
     let mut failures = BTreeSet::new();
     agent.catalog.until_started().await;
     changes.mark_changed();
     loop {
-        let before = phase;
-        phase = next_phase(&agent, before);
+        let before = *phases.borrow();
+        let phase = next_phase(agent, before);
+        if phase != before {
+            phases.send_replace(phase);
+        }
         let has_own_changes =
             changes.borrow_and_update().has_changed() | node_changes.borrow_and_update().has_changed();
         let has_list_changes = list_changes.index.borrow_and_update().has_changed();
         if has_own_changes || has_list_changes || phase != before || !failures.is_empty() {
-            failures = update(&agent, phase, &failures).await;
+            failures = update(agent, phase, &failures).await;
         }
-        sleep(PAUSE).await;
+        // A pin must change before the cluster lists the same change. Otherwise, this agent would keep a local index.
+        let is_urgent = matches!(phase, Phase::CatchingUp { .. });
+        tokio::select! {
+            () = sleep(PAUSE) => {}
+            _ = changes.changed(), if is_urgent => changes.mark_changed(),
+            _ = node_changes.changed(), if is_urgent => node_changes.mark_changed(),
+        }
     }
 }
 
 fn next_phase(agent: &Context, phase: Phase) -> Phase {
-    let is_cut_off = agent.leader_poll.failure().is_some_and(|problem| problem.is_unavailable());
     match phase {
-        _ if is_cut_off || agent.catalog.is_outdated() => Phase::CutOff,
+        _ if agent.is_cut_off() => Phase::CutOff,
         Phase::CutOff => Phase::CatchingUp { until: Instant::now() + CATCH_UP_TIME },
         Phase::CatchingUp { until } if Instant::now() < until => phase,
         _ => Phase::Connected,

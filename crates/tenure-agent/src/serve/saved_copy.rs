@@ -50,12 +50,11 @@ impl SavedCopy {
         SavedCopy { agent, folder, clock, source, found, writer: Mutex::default() }
     }
 
-    pub(super) async fn run(self: Arc<Self>) {
+    pub(super) async fn run(self: Arc<Self>, was_cut_off: bool) {
         let SavedCopy { agent, folder, clock, source, found, .. } = &*self;
         let writer = Writer::new(Arc::clone(agent), folder.clone(), *clock, source.clone(), found.clone());
-        restore::run(agent, folder, *clock, found.as_ref()).await;
-        // The agent of a console never starts again, and should leave no secrets on a workstation.
-        if agent.settings.instance_count_max == 0 {
+        restore::run(agent, folder, *clock, found.as_ref(), was_cut_off).await;
+        if !agent.settings.saves_copy {
             return;
         }
         *self.writer.lock().await = Some(writer);

@@ -87,6 +87,8 @@ pub struct Settings {
     pub max_stale: Option<Duration>,
     /// The name with which the client logs in. An agent does not serve the copy that it has saved as another user.
     pub user: Option<String>,
+    /// Saves services and configuration sets, with their secrets, for a restart without the cluster. The default is true.
+    pub saves_copy: bool,
 }
 
 /// An address for HTTP.
@@ -155,6 +157,7 @@ impl Settings {
             critical_after: None,
             max_stale: None,
             user: None,
+            saves_copy: true,
         }
     }
 

@@ -32,6 +32,7 @@ pub async fn console(client: &Client, args: &cli::Console, out: &mut Out) -> Res
     settings.listen = vec![Listen::Tcp { address, uses_tls: None }];
     settings.moves_ports = args.listen.is_none();
     settings.dns = None;
+    settings.saves_copy = false;
     settings.instance_count_max = 0;
     settings.requires_tokens = args.read_only || client.has_credentials();
     let agent = start(client.clone(), settings).await?;

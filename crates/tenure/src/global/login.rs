@@ -2,7 +2,9 @@
 
 use std::fmt;
 
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use clap::Args;
+use sha2::{Digest, Sha256};
 use tenure_client::Login;
 
 use super::from_env;
@@ -58,24 +60,46 @@ pub struct LoginOptions {
 impl LoginOptions {
     /// `None` if no option asks for a login. May ask for the password.
     pub fn login(&self) -> anyhow::Result<Option<Login>> {
-        let is_user_given = self.user.as_ref().is_some_and(|user| !user.0.is_empty());
-        // A flag for the user counts more than a token in the environment.
-        if let Some(token) = given(self.token.as_ref(), (!is_user_given).then_some("AUTH_JWT_TOKEN")) {
+        if let Some(token) = self.token() {
             return Ok(Some(Login::token(token)));
         }
         let Some(user) = given(self.user.as_ref(), Some("USER")) else { return Ok(None) };
-        // `--user name:password` counts more than a password in the environment.
-        let is_complete = is_user_given && split(&user).1.is_some();
-        if let Some(password) = given(self.password.as_ref(), (!is_complete).then_some("PASSWORD")) {
+        if let Some(password) = self.separate_password(&user) {
             return Ok(Some(Login::password(user, password)));
         }
         complete(&user, "", "set TENURE_PASSWORD, or write --user NAME:PASSWORD").map(Some)
     }
 
-    /// The name in `--user`, without the password.
+    /// The user of [`LoginOptions::login`]. For a token that names none, it is a hash of the token.
     pub fn user_name(&self) -> Option<String> {
-        given(self.user.as_ref(), Some("USER")).map(|user| split(&user).0.to_owned())
+        if let Some(token) = self.token() {
+            return claimed_user(&token).or_else(|| Some(format!("SHA256={:x}", Sha256::digest(&token))));
+        }
+        let user = given(self.user.as_ref(), Some("USER"))?;
+        Some(if self.separate_password(&user).is_some() { user } else { split(&user).0.to_owned() })
     }
+
+    /// A flag for the user counts more than a token in the environment.
+    fn token(&self) -> Option<String> {
+        given(self.token.as_ref(), (!self.has_user_flag()).then_some("AUTH_JWT_TOKEN"))
+    }
+
+    /// `--user name:password` counts more than a password in the environment.
+    fn separate_password(&self, user: &str) -> Option<String> {
+        let is_complete = self.has_user_flag() && split(user).1.is_some();
+        given(self.password.as_ref(), (!is_complete).then_some("PASSWORD"))
+    }
+
+    fn has_user_flag(&self) -> bool {
+        self.user.as_ref().is_some_and(|user| !user.0.is_empty())
+    }
+}
+
+/// The user that a JWT names. Only the cluster can verify it.
+fn claimed_user(token: &str) -> Option<String> {
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+    let claims: serde_json::Value = serde_json::from_slice(&claims).ok()?;
+    claims["username"].as_str().map(str::to_owned)
 }
 
 /// The same options for a second cluster.

@@ -6,7 +6,7 @@ mod member;
 mod ports;
 mod settings;
 
-use std::{net::Ipv4Addr, path::PathBuf, process};
+use std::{net::Ipv4Addr, path::PathBuf, process, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
@@ -83,6 +83,9 @@ To use it again, you need the same number of members and the same peer ports. Me
 that you restarted keep running, and temporary data remains.
 ";
 
+/// The cluster may have no quorum when `dev` stops.
+const LEAVE_WAIT_MAX: Duration = Duration::from_secs(2);
+
 /// The flags that only `dev` has, each with its help and whether it takes a value.
 pub const FLAGS: [(&str, &str, bool); 8] = [
     ("port", "Listen on this port of 127.0.0.1", true),
@@ -116,6 +119,8 @@ pub struct Dev {
 pub struct Clients {
     /// With its state directory.
     agent: Option<(Agent, TempDir)>,
+    /// The agent leaves when it stops. The next one has another state directory, and would have to wait for the name.
+    leaves: bool,
     demo: Option<Demo>,
 }
 
@@ -126,6 +131,9 @@ impl Clients {
             demo.stop();
         }
         if let Some((agent, _dir)) = self.agent {
+            if self.leaves {
+                let _ = tokio::time::timeout(LEAVE_WAIT_MAX, agent.leave()).await;
+            }
             agent.stop().await;
         }
     }
@@ -227,7 +235,7 @@ impl Dev {
     /// The server is useful without its clients, so failures are only logged.
     pub async fn start_clients(&self, urls: &[ListenUrl]) -> Clients {
         let endpoints: Vec<_> = urls.iter().filter(|url| !url.is_tls()).map(ToString::to_string).collect();
-        let mut clients = Clients::default();
+        let mut clients = Clients { leaves: self.like_consul, ..Clients::default() };
         if !self.has_no_agent {
             let started = self.start_agent(&endpoints).await;
             clients.agent =
@@ -254,6 +262,7 @@ impl Dev {
         settings.service_files.clone_from(&self.service_files);
         settings.like_consul = self.like_consul;
         settings.moves_ports = true;
+        settings.saves_copy = false;
         Ok((agent::start(client, settings).await?, dir))
     }
 

@@ -1,6 +1,7 @@
 //! `tenure agent`, with real sockets. compat/programs tests it with real clients. `tenure-testkit` has the tests of timing and faults.
 
 mod access;
+mod alone;
 mod checks;
 mod config;
 mod console;

@@ -69,6 +69,8 @@ impl Dev {
     }
 
     fn stop(&mut self) {
+        let mut folders = fs::read_dir(&self.scratch).expect("it exists").flatten();
+        assert!(!folders.any(|folder| folder.path().join("copy").exists()), "the agent saves no secrets");
         self.process.signal(Signal::TERM);
         assert_eq!(self.process.wait().code(), Some(0));
         assert_eq!(fs::read_dir(&self.scratch).expect("it exists").count(), 0, "temporary data is deleted");
@@ -306,4 +308,16 @@ fn clusters_that_cannot_work_are_refused() {
     single.stop();
     assert_refused(&["--members=3", &data_dir(&dir.path().join("single"))], 2, "the data of a single server");
     assert_refused(&["--members=3", &data_dir(dir.path())], 2, "is not empty");
+}
+
+#[test]
+fn with_like_consul_a_restart_need_not_wait_for_the_name_of_the_node() {
+    let data = tempfile::tempdir().expect("a directory");
+    for _ in 0..2 {
+        let mut dev = Dev::start(&["--like-consul", &format!("--data-dir={}/data", data.path().display())]);
+        let agent = dev.between("The agent listens on http://", ",");
+        assert_eq!(Request::new(agent, "GET", "/v1/agent/self").send().json()["Config"]["Version"], "1.22.0");
+        Request::new(agent, "PUT", "/v1/session/create").body("{}").send().ok();
+        dev.stop();
+    }
 }

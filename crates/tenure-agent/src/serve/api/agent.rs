@@ -65,7 +65,9 @@ pub(in crate::serve) async fn metrics(Call { agent, query, .. }: Call) -> Result
     let problems = if wants_problems { problems::for_metrics(&agent).await } else { None };
     let problems_age = problems.as_ref().map_or(f64::NAN, |checked| checked.age().as_secs_f64());
     let is_available = agent.leader_poll.leader().await.is_ok();
-    let age = agent.catalog.age(None).await.map_or(f64::NAN, |age| age.as_secs_f64());
+    // A user who may not read all services has a copy for each.
+    let oldest = || agent.catalog.coverage().values().map(|confirmed_at| confirmed_at.elapsed()).max();
+    let age = agent.catalog.age(None).await.ok().or_else(oldest).map_or(f64::NAN, |age| age.as_secs_f64());
     let sets = agent.sets.snapshots();
     let config_age = sets.values().map(|set| set.latest.age()).max().unwrap_or_default().as_secs_f64();
     let (own_count, missing_count) = agent.local.counts();

@@ -33,7 +33,7 @@ pub(in crate::serve) async fn itself(call: Call) -> Result<Response> {
             "Datacenter": settings.datacenter, "NodeName": node.name, "NodeID": id, "Revision": "", "Server": false, "Version": version,
         },
         "DebugConfig": {},
-        "Member": gossip(&node.name, &node.address, MemberStatus::Alive, tags(settings, id, VERSION)),
+        "Member": gossip(&node.name, node.address.get(), MemberStatus::Alive, tags(settings, id, VERSION)),
         "Meta": if has_meta { json!(node.meta) } else { json!({}) },
         "Stats": {"build": {"version": version}},
     });
@@ -54,7 +54,7 @@ fn debug_config(agent: &Context) -> Value {
         dns.iter().flat_map(|address| ["tcp", "udp"].map(|scheme| format!("{scheme}://{address}")));
     json!({
         "Datacenter": agent.settings.datacenter, "NodeName": node.name, "NodeID": node.identity.id, "Version": CONSUL_VERSION,
-        "AdvertiseAddrLAN": node.address, "AdvertiseAddrWAN": node.address, "BindAddr": node.address,
+        "AdvertiseAddrLAN": node.address.get(), "AdvertiseAddrWAN": node.address.get(), "BindAddr": node.address.get(),
         "DNSAddrs": Vec::from_iter(dns_urls), "DNSDomain": "consul.", "DNSPort": dns.map_or(-1, |address| i32::from(address.port())),
         "ACLsEnabled": false, "ConnectEnabled": false, "EnableDebug": false, "ServerMode": false, "GRPCPort": -1, "GRPCTLSPort": -1,
     })

@@ -108,5 +108,6 @@ async fn respond(
     render: impl FnOnce(&Snapshot, &Selection) -> Value + Send + 'static,
 ) -> Result<Response> {
     read.needs_nodes = true;
+    read.lists_nodes = true;
     read.respond(|snapshot, selection| encode(&render(snapshot, selection))).await
 }

@@ -49,6 +49,10 @@ impl LeaderPoll {
         self.members.borrow().as_ref()?.as_ref().err().cloned()
     }
 
+    pub(in crate::serve) async fn until_success(&self) {
+        let _ = self.members.subscribe().wait_for(|members| matches!(members, Some(Ok(_)))).await;
+    }
+
     pub(in crate::serve) async fn until_failure(&self) -> Problem {
         let mut members = self.members.subscribe();
         let failed = members.wait_for(|members| matches!(members, Some(Err(_)))).await;

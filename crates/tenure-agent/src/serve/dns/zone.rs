@@ -137,14 +137,14 @@ impl Zone {
     pub(super) fn server_name(&self, domain: Domain) -> Name {
         let own = &self.agent.local.node;
         let name = self.style().full_name(domain, &own.name, "node");
-        name.filter(|_| own.address.parse::<IpAddr>().is_ok()).unwrap_or_else(|| domain.name_server())
+        name.filter(|_| own.address.get().parse::<IpAddr>().is_ok()).unwrap_or_else(|| domain.name_server())
     }
 
     /// The target of an NS record must not be an alias (RFC 2181, section 10.3).
     fn name_server(&self) -> Found {
         let bound = self.agent.settings.dns.map(|address| address.ip().to_canonical());
         let bound = bound.filter(|address| !IpAddr::is_unspecified(address)).map(Host::Address);
-        let host = bound.or_else(|| Host::parse(&self.agent.local.node.address));
+        let host = bound.or_else(|| Host::parse(self.agent.local.node.address.get()));
         Found::Name { targets: Arc::new(Targets::of_hosts(host)), may_be_alias: false }
     }
 

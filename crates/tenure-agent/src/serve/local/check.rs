@@ -81,6 +81,11 @@ impl Defined {
             && (&self.spec.action, self.spec.schedule) == (&other.spec.action, other.spec.schedule)
     }
 
+    pub(super) fn connects_to(&self, address: &str) -> bool {
+        let host = self.connection.endpoint.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']));
+        host == Some(address)
+    }
+
     /// Whether it is a trusted check that now connects to another target, because it uses the address or the port of its instance.
     pub(super) fn is_diverted_from(&self, old: &Defined) -> bool {
         self.origin == Origin::File && self.id == old.id && self.connection != old.connection

@@ -80,7 +80,7 @@ impl Definition {
             names(&mut fields, "Name", &node.name)?
         };
         let context = RecordContext {
-            node_address: &node.address,
+            node_address: node.address.get(),
             id: (id != key).then_some(&id),
             is_from_file: source.origin == Origin::File,
             like_consul: node.rules.like_consul,

@@ -129,7 +129,7 @@ impl Local {
         }
     }
 
-    async fn edit(self: &Arc<Self>, definition: &Definition, progress: &Progress) -> Result<()> {
+    pub(super) async fn edit(self: &Arc<Self>, definition: &Definition, progress: &Progress) -> Result<()> {
         let (_, lease) = self.replace(definition, progress, definition.source.origin == Origin::Http).await?;
         self.save(&definition.key, lease).await
     }

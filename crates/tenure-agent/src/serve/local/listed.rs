@@ -27,7 +27,7 @@ impl Local {
             if entry.running().is_some_and(|one| one.stage_cell.stage() == Stage::Replaced) {
                 return None;
             }
-            entry.source.registration.get().hash(&mut hasher);
+            (entry.source.registration.get(), self.node.address.get()).hash(&mut hasher);
             for (check, outcome) in entry.checks.iter().zip(entry.outcomes()) {
                 (&check.id, outcome.map(|outcome| CheckStatus::from(outcome.level).name())).hash(&mut hasher);
             }

@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use tenure_client::{Client, Tls};
 
 use super::{
+    address::Address,
     identity::{Identity, NAME_FILE},
     rules::Rules,
 };
@@ -20,7 +21,7 @@ use crate::{
 
 pub(in crate::serve) struct Node {
     pub(in crate::serve) name: String,
-    pub(in crate::serve) address: String,
+    pub(in crate::serve) address: Address,
     pub(in crate::serve) identity: Identity,
     pub(in crate::serve) meta: BTreeMap<String, String>,
     /// The terms of the instances' leases.
@@ -46,7 +47,7 @@ impl Node {
         let grace = if settings.like_consul { settings.grace_like_consul } else { settings.grace };
         Ok(Node {
             name: name(settings, dir)?,
-            address,
+            address: Address::new(address),
             identity,
             meta: settings.node_meta.clone(),
             ttl,
@@ -61,8 +62,9 @@ impl Node {
         NodeRecord {
             id: self.identity.id.clone(),
             name: self.name.clone(),
-            address: self.address.clone(),
+            address: self.address.get().to_owned(),
             meta: self.meta.clone(),
+            like_consul: self.rules.like_consul,
             ..NodeRecord::default()
         }
     }

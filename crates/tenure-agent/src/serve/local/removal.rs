@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{CLUSTER_WAIT_MAX, Local, RETRY_PAUSE};
+use super::{CLUSTER_WAIT_MAX, Local, OwnInstance, RETRY_PAUSE};
 use crate::services::{Handle, ServiceError, Services};
 
 const FOLDER: &str = "removals";
@@ -53,6 +53,13 @@ impl Local {
             }
         }
         Ok(())
+    }
+
+    /// The instances with a saved removal. It reads files, so call it only at the start.
+    pub(in crate::serve) fn pending_removals(&self) -> Vec<OwnInstance> {
+        let files = self.dir.read_all(FOLDER).unwrap_or_default();
+        let removals = files.iter().filter_map(|(_, content)| serde_json::from_slice(content).ok());
+        removals.map(|Removal { service, id, .. }| OwnInstance { service, id }).collect()
     }
 
     /// The task returns false if the agent has stopped before it could write.

@@ -86,11 +86,19 @@ impl Nodes {
 
     /// After a restart or an outage, the node keeps its lease, and so its sessions.
     async fn lease(&self, earlier: Option<LeaseId>) -> Result<AnyGrant> {
-        if let Some(grant) = self.client.renew_any(earlier.as_slice()).await?.pop() {
+        let mut resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
+        let ttl_ms = self.ttl.as_millis() as u64;
+        let details = resumed.as_ref().and_then(AnyGrant::details);
+        // Without the flag, another agent may share the lease and rely on its TTL.
+        if self.like_consul && details.is_some_and(|granted| granted.lease.ttl_ms != ttl_ms) {
+            self.client.renewals().renew(earlier.as_slice(), Some(self.ttl)).await?;
+            resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
+        }
+        if let Some(grant) = resumed {
             return Ok(grant);
         }
         let holder = self.local.node.name.clone();
-        let lease = NewLease { ttl_ms: self.ttl.as_millis() as u64, holder, ..NewLease::default() };
+        let lease = NewLease { ttl_ms, holder, ..NewLease::default() };
         Ok(self.client.grant_any(lease).await?)
     }
 
@@ -98,6 +106,7 @@ impl Nodes {
     async fn stay(&self, lease: LeaseId, mut has_record: bool) -> Problem {
         let mut checks = self.local.node_checks();
         let mut revision = self.revision.subscribe();
+        let mut address = self.local.node.address.subscribe();
         let mut has_new_checks = false;
         loop {
             let listed = self.roster().entry(&self.local.node.name).agent;
@@ -124,6 +133,7 @@ impl Nodes {
                 biased;
                 _ = checks.changed() => true,
                 _ = revision.changed() => false,
+                _ = address.changed() => false,
             };
         }
     }
@@ -131,15 +141,15 @@ impl Nodes {
     /// Whether this agent has written the key.
     pub(super) fn is_own(&self, listed: &Node) -> bool {
         let own = &self.local.node;
-        (&listed.id, &listed.directory, &listed.address)
-            == (&own.identity.id, &own.identity.directory, &own.address)
+        (&listed.id, &listed.directory) == (&own.identity.id, &own.identity.directory)
+            && own.address.is_or_was(&listed.address)
     }
 
     fn describe(&self, lease: LeaseId) -> Node {
         let node = &self.local.node;
         Node {
             name: node.name.clone(),
-            address: node.address.clone(),
+            address: node.address.get().to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             checks: self.local.node_checks().borrow().clone(),
             id: node.identity.id.clone(),

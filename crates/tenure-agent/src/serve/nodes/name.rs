@@ -40,13 +40,13 @@ impl Nodes {
         let own = &self.local.node;
         let is_same_node = own.identity.is_that_of(holder);
         let is_earlier_process = is_same_node
-            && holder.address == own.address
+            && own.address.is_or_was(&holder.address)
             && (holder.id.is_empty() || holder.directory == own.identity.directory);
         if is_earlier_process {
             return Ok(Verdict::Resume);
         }
         if !self.like_consul {
-            let what = if holder.address == own.address {
+            let what = if own.address.is_or_was(&holder.address) {
                 "had another --state-dir"
             } else {
                 "was at another address"

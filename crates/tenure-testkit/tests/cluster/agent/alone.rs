@@ -336,6 +336,7 @@ fn a_limited_user_has_a_copy_until_it_loses_its_permissions() {
             cluster.refuse("a");
             restart(&cluster, &agent).await;
             assert_eq!(statuses(&agent).await, [200, 200]);
+            assert!(agent.metric("list_age_seconds").await >= 10.0);
             assert_eq!(agent.get("/v1/catalog/services").await.status == 200, service.is_none());
             cluster.admin().role_delete("ann").await.unwrap();
             cluster.heal("a");
@@ -399,6 +400,91 @@ fn max_stale_limits_the_age_of_services() {
             check("max_stale=1h", 500, 200).await;
             check("stale", 200, 200).await;
             assert_eq!(statuses(&agent).await, [500, 200]);
+        });
+    }
+}
+
+#[test]
+fn a_start_with_the_cluster_never_takes_back_the_changes_of_an_outage() {
+    for like_consul in [false, true] {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let agent = cluster
+                .agent_with("a", |settings| {
+                    settings.ttl = HOUR;
+                    settings.like_consul = like_consul;
+                })
+                .await;
+            for id in ["fails", "leaves"] {
+                register(&agent, with_ttl(id)).await;
+            }
+            cluster.refuse("a");
+            sleep(15 * SECOND).await;
+            register(&agent, with_ttl("new")).await;
+            for path in ["check/fail/service:fails", "service/deregister/leaves"] {
+                agent.put(&format!("/v1/agent/{path}"), json!({})).await.ok();
+            }
+            assert!(agent.state_file("outage").exists());
+            cluster.kill("a");
+            cluster.heal("a");
+            cluster.slow_disk("m1", SECOND / 4);
+            restart(&cluster, &agent).await;
+            for _ in 0..200 {
+                assert_eq!(ids(&agent, "web?passing").await, ["new"]);
+                sleep(SECOND / 10).await;
+            }
+            assert_eq!(ids(&agent, "web?passing&consistent").await, ["new"]);
+            assert!(!agent.state_file("outage").exists());
+        });
+    }
+}
+
+#[test]
+fn a_new_cluster_refills_the_copy_without_requests_and_only_under_its_own_identity() {
+    for restarts in [false, true] {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let agent = cluster.agent("a").await;
+            fill(&cluster, &agent).await;
+            let old_history = cluster.admin().upgrade_status().await.unwrap().history_id;
+            cluster.refuse("a");
+            if restarts {
+                restart(&cluster, &agent).await;
+            }
+            sleep(15 * SECOND).await;
+            cluster.replace_data();
+            cluster.wait_until_serving().await;
+            cluster.admin().put(Put::new("/services/db/new", "10.0.0.10:5432")).await.unwrap();
+            let shop = ConfigSet::new(&cluster.admin(), "shop").unwrap();
+            shop.put(&Author::default(), "mode", json!("lavish")).await.unwrap();
+            cluster.heal("a");
+            cluster.delay("a", SECOND * 2 / 5);
+            eventually("the new data is saved", async || {
+                let saved = ["10.0.0.10", "lavish"].map(|text| copy_contains(&agent, text));
+                assert!(saved == [false; 2] || !copy_contains(&agent, &old_history));
+                saved == [true; 2]
+            })
+            .await;
+        });
+    }
+}
+
+#[test]
+fn consistent_reads_of_nodes_survive_an_outage_only_without_the_flag_and_a_restart() {
+    const NODES: &str = "/v1/catalog/nodes?consistent";
+    for (like_consul, status) in [(false, 200), (true, 503)] {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let agent = cluster.agent_with("a", |settings| settings.like_consul = like_consul).await;
+            agent.get(NODES).await.ok();
+            sleep(SAVE_TIME).await;
+            cluster.partition("a");
+            for _ in 0..2 {
+                assert_eq!(agent.get(NODES).await.status, status);
+                sleep(15 * SECOND).await;
+            }
+            restart(&cluster, &agent).await;
+            assert_eq!(agent.get(NODES).await.status, 503);
         });
     }
 }

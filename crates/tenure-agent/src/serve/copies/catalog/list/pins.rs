@@ -24,6 +24,11 @@ impl List {
         self.overlay(own, hidden.map_or(shown, |hidden| *hidden), fingerprint);
     }
 
+    /// Keeps an instance out of the list that it does not have yet.
+    pub(in crate::serve) fn pin_absent(&mut self, name: OwnInstance, fingerprint: u64) {
+        self.pins.insert(name, Pin { fingerprint, hidden: None });
+    }
+
     pub(in crate::serve) fn unpin(&mut self, name: &OwnInstance) {
         if let Some(hidden) = self.pins.remove(name).and_then(|pin| pin.hidden) {
             self.store(*hidden);
