@@ -137,4 +137,6 @@ test('each check of an instance and of its node has its own result', async (t) =
   await go(page, 'services');
   await follow(page, 'Nodes and their checks');
   await see(result('disk'), '99 % full');
+  await consulPut(agent, 'catalog/register', { Node: 'rds', Address: '127.0.0.9' });
+  await see(row(page, 'rds'), 'external node');
 });

@@ -38,7 +38,7 @@
 /** @typedef {{id: string, name: string, kind: string, notes: string, status: string, output: string, is_of_node: boolean}} Check */
 /** @typedef {{service: string, id: string, why: string, lease: string, end: End}} Removed */
 /** @typedef {{service: string, instances: number, at: string}} LostService */
-/** @typedef {{name: string, address: string, version: string, lease: string, status: string, checks: Check[]}} AgentNode */
+/** @typedef {{name: string, address: string, version: string, lease: string, state: string, status: string, checks: Check[]}} AgentNode */
 /**
  * @typedef {{name: string, node: string, lease: string, lease_ttl_ms: number, left_ms: number, lock_delay_ms: number, behavior: string,
  *   checks: string[], id?: string, keys?: string[], key_count?: number}} ConsulSession

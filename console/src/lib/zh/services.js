@@ -113,6 +113,8 @@ export const SERVICES = {
   'deregistered by its process or agent': '由其进程或 Agent 注销',
   Node: '节点',
   Nodes: '节点',
+  'agent failed': 'Agent 已失效',
+  'external node': '外部节点',
   'Nodes and their checks': '节点及其健康检查',
   'No node matches.': '没有匹配的节点。',
   'Agents appear here once a node has a check or a Consul session.': '任一节点有了健康检查或 Consul 会话后，Agent 就会显示在这里。',

@@ -792,8 +792,11 @@ paths:
   /api/v1/nodes:
     get:
       summary: The agents in the list of nodes with their checks, worst first
+      description: >-
+        With `all`, it also lists external nodes, and failed agents that had `--like-consul`, if the agent's user may read `/consul/`.
+        Their `state` is `external` or `failed` instead of `alive`, and their `lease` and `version` are empty.
       x-needs: Read
-      parameters: [*prefix, *limit, *page]
+      parameters: [*prefix, *limit, *page, {name: all, in: query, schema: {type: boolean}}]
       responses: *list
   /api/v1/services/{service}/{id}:
     delete:

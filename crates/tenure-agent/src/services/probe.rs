@@ -111,7 +111,7 @@ impl Probe {
 async fn check_tcp(server: &Server, options: &ProbeOptions) -> Result<String, String> {
     let stream = connect(server, options).await?;
     if server.uses_tls {
-        options.tls.connect_http1(stream, &server.host).await.map_err(|error| error.to_string())?;
+        options.tls.check_handshake(stream, &server.host).await.map_err(|error| error.to_string())?;
     }
     Ok(format!("{} accepts connections", server.endpoint()))
 }

@@ -4,7 +4,7 @@ use std::{error::Error, path::Path, sync::Arc, time::Duration};
 
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpStream, UnixStream},
     task, time,
 };
@@ -35,8 +35,18 @@ impl Tls {
         stream: TcpStream,
         host: &str,
     ) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>, ClientError> {
-        let stream = self.handshake(stream, host, b"http/1.1").await;
+        let stream = self.handshake(stream, host, Some(b"http/1.1")).await;
         stream.map_err(|why| ClientError::Tls { why: why.to_string() })
+    }
+
+    /// Completes a handshake with any server, and closes the connection. It offers no protocol (ALPN), because servers refuse those
+    /// that they do not speak.
+    pub async fn check_handshake(&self, stream: TcpStream, host: &str) -> Result<(), ClientError> {
+        let stream = self.handshake(stream, host, None).await;
+        let mut stream = stream.map_err(|why| ClientError::Tls { why: why.to_string() })?;
+        // Servers log a connection that ends without `close_notify`.
+        let _ = stream.shutdown().await;
+        Ok(())
     }
 
     /// Connects to any gRPC server. The scheme of the endpoint must be `http`: tonic refuses others if its own TLS is not set up.
@@ -83,14 +93,19 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let stream = self.handshake(stream, host, b"h2").await?;
+        let stream = self.handshake(stream, host, Some(b"h2")).await?;
         if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err("the server does not offer HTTP/2 on this port, so it is not for gRPC".into());
         }
         Ok(stream)
     }
 
-    async fn handshake<S>(&self, stream: S, host: &str, protocol: &[u8]) -> Result<TlsStream<S>, Failure>
+    async fn handshake<S>(
+        &self,
+        stream: S,
+        host: &str,
+        protocol: Option<&[u8]>,
+    ) -> Result<TlsStream<S>, Failure>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -99,7 +114,7 @@ impl Tls {
             .map_err(|_| format!("{name:?} is not a host name"))?;
         let tls = self.clone();
         let mut config = task::spawn_blocking(move || tls.current()).await??.config;
-        config.alpn_protocols = vec![protocol.to_vec()];
+        config.alpn_protocols = Vec::from_iter(protocol.map(<[u8]>::to_vec));
         let connecting = TlsConnector::from(Arc::new(config)).connect(name, stream);
         Ok(connecting.await.map_err(|error| explain::handshake(&error))?)
     }

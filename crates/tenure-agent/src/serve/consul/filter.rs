@@ -21,6 +21,9 @@ const PATTERN_COUNT_MAX: usize = 16;
 /// For parentheses and `not`. The parser and the evaluation are recursive.
 const DEPTH_MAX: usize = 32;
 
+/// See [`Condition::cost`]. It allows the largest regular expression on the longest output of a check.
+const ROW_COST_MAX: u64 = 16_000_000;
+
 pub(super) enum Filter {
     Condition(Condition),
     Not(Box<Filter>),
@@ -46,12 +49,25 @@ impl Filter {
         }
     }
 
-    /// Whether a selector names a [`Shape::Detail`].
+    /// Whether [`Filter::accepts`] is certain to end soon. Nothing can interrupt it.
+    pub(super) fn is_quick_on(&self, row: &Value) -> bool {
+        self.sum(&|condition| condition.cost(row)) <= ROW_COST_MAX
+    }
+
+    /// Whether a selector names a [`Shape::Detail`] or [`Shape::NodeMeta`].
     pub(super) fn reads_details(&self) -> bool {
+        self.sum(&|condition| condition.reads_details.into()) > 0
+    }
+
+    pub(super) fn reads_node_meta(&self) -> bool {
+        self.sum(&|condition| condition.reads_node_meta.into()) > 0
+    }
+
+    fn sum(&self, count: &impl Fn(&Condition) -> u64) -> u64 {
         match self {
-            Filter::Condition(condition) => condition.reads_details,
-            Filter::Not(inner) => inner.reads_details(),
-            Filter::And(parts) | Filter::Or(parts) => parts.iter().any(Filter::reads_details),
+            Filter::Condition(condition) => count(condition),
+            Filter::Not(inner) => inner.sum(count),
+            Filter::And(parts) | Filter::Or(parts) => parts.iter().map(|part| part.sum(count)).sum(),
         }
     }
 }

@@ -1,7 +1,11 @@
 //! The parameters `filter` and `node-meta`, which select rows of a list. Lists with a filter are built on another thread, because the
 //! agent's own thread also renews leases.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use serde::{Serialize, Serializer};
@@ -29,6 +33,8 @@ pub(super) struct Selection {
     node_meta: BTreeMap<String, String>,
     /// It is closed when the request no longer waits for the other thread.
     request: Option<oneshot::Sender<()>>,
+    /// Set at the first row on which the filter could take too long. The request then fails.
+    is_too_costly: AtomicBool,
 }
 
 impl Selection {
@@ -45,21 +51,28 @@ impl Selection {
         if !node_meta.is_empty() || filter.as_ref().is_some_and(Filter::reads_details) {
             call.caller.require(Need::Find)?;
         }
-        Ok(Selection { filter, node_meta, request: None })
+        Ok(Selection { filter, node_meta, request: None, is_too_costly: AtomicBool::new(false) })
     }
 
     pub(super) fn accepts_all(&self) -> bool {
         self.filter.is_none() && self.node_meta.is_empty()
     }
 
-    pub(super) fn has_node_meta(&self) -> bool {
-        !self.node_meta.is_empty()
+    pub(super) fn reads_node_meta(&self) -> bool {
+        !self.node_meta.is_empty() || self.filter.as_ref().is_some_and(Filter::reads_node_meta)
     }
 
     /// Applies `filter`.
     pub(super) fn accepts(&self, row: &impl Serialize) -> bool {
+        let Some(filter) = &self.filter else { return true };
         let is_abandoned = self.request.as_ref().is_some_and(oneshot::Sender::is_closed);
-        !is_abandoned && self.filter.as_ref().is_none_or(|filter| filter.accepts(&json!(row)))
+        if is_abandoned || self.is_too_costly.load(Ordering::Relaxed) {
+            return false;
+        }
+        let row = json!(row);
+        let is_quick = filter.is_quick_on(&row);
+        self.is_too_costly.store(!is_quick, Ordering::Relaxed);
+        is_quick && filter.accepts(&row)
     }
 
     /// Encodes the rows that `filter` accepts, one at a time.
@@ -92,8 +105,18 @@ impl Selection {
         let (request, _waiting) = oneshot::channel();
         self.request = Some(request);
         let data = data();
-        timeout(FILTER_TIME_MAX, agent.compute(move || render(&data, &self))).await.map_err(|_| {
+        let work = move || {
+            let body = render(&data, &self);
+            if self.is_too_costly.load(Ordering::Relaxed) {
+                return Err(invalid_parameter(
+                    "filter",
+                    "its regular expressions are too large for the texts of a row; use `in`",
+                ));
+            }
+            Ok(body)
+        };
+        timeout(FILTER_TIME_MAX, agent.compute(work)).await.map_err(|_| {
             Problem::too_many(format!("the filter took longer than {FILTER_TIME_MAX:?}; use a simpler one"))
-        })?
+        })??
     }
 }

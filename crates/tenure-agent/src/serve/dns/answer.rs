@@ -22,7 +22,6 @@ use tokio::time::sleep;
 
 use super::{
     question::Domain,
-    style::texts,
     targets::{Endpoint, Host, Targets, sample},
     wire::{Owner, Record, Request, Response, Transport},
     zone::{Found, Zone},
@@ -253,7 +252,7 @@ impl Search<'_> {
             self.add_additionals(&hosts).await;
         }
         for (name, node) in nodes {
-            self.add_texts(&Owner::Name(name), texts(&node.meta));
+            self.add_texts(&Owner::Name(name), style.texts(&node.meta));
         }
         records
     }

@@ -54,7 +54,7 @@ impl Style<'_> {
         }
         let mut targets =
             Targets::of_hosts(consul_hosts(&node.address, |tag| node.tagged_addresses.get(tag)));
-        targets.texts = texts(&node.meta).collect();
+        targets.texts = self.texts(&node.meta).collect();
         targets
     }
 
@@ -69,18 +69,29 @@ impl Style<'_> {
         let Style::Consul(agent) = self else { return None };
         domain.checked_name(name.split('.').chain([kind, &agent.settings.datacenter]))
     }
-}
 
-/// The metadata of a node, in the format of RFC 1464. As in Consul, a key that begins with `rfc1035-` gives only its value.
-pub(super) fn texts(meta: &BTreeMap<String, String>) -> impl Iterator<Item = RData> {
-    meta.iter().filter_map(|(key, value)| {
-        let text = match key.to_ascii_lowercase().starts_with("rfc1035-") {
-            true => value.clone(),
-            false => format!("{}={}", key.replace('`', "``").replace('=', "`="), value.replace('`', "``")),
-        };
-        let parts = text.as_bytes().chunks(TEXT_BYTES_MAX).chain(text.is_empty().then_some(&[][..]));
-        TXT::try_new(parts).ok().map(RData::TXT)
-    })
+    /// The metadata of a node, in the format of RFC 1464. As in Consul, a key that begins with `rfc1035-` gives only its value.
+    pub(super) fn texts(self, meta: &BTreeMap<String, String>) -> impl Iterator<Item = RData> {
+        let shows_all = self.shows_all_meta();
+        meta.iter().filter_map(move |(key, value)| {
+            let text = match key.to_ascii_lowercase().starts_with("rfc1035-") {
+                true => value.clone(),
+                false if !shows_all => return None,
+                false => {
+                    format!("{}={}", key.replace('`', "``").replace('=', "`="), value.replace('`', "``"))
+                }
+            };
+            let parts = text.as_bytes().chunks(TEXT_BYTES_MAX).chain(text.is_empty().then_some(&[][..]));
+            TXT::try_new(parts).ok().map(RData::TXT)
+        })
+    }
+
+    /// DNS has no tokens. If its callers would need one for HTTP, they get only the keys with `rfc1035-`, which are meant for DNS.
+    fn shows_all_meta(self) -> bool {
+        let Style::Consul(Context { settings, .. }) = self else { return false };
+        !settings.requires_tokens
+            && settings.dns.is_some_and(|address| address.ip().to_canonical().is_loopback())
+    }
 }
 
 /// An instance with an IP address also has its tagged address of the other family.

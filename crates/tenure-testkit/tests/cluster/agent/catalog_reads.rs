@@ -1,7 +1,8 @@
 //! Filters, and what `--like-consul` changes in lists. compat/programs/test_catalog_reads.py compares the answers with Consul's.
 
 use serde_json::{Value, json};
-use tenure_client::Put;
+use tenure_agent::services;
+use tenure_client::{KeyRange, Put};
 use tenure_testkit::{TestAgent, TestCluster, eventually, simulate};
 
 use super::{HOUR, SECOND, ids, register, wait_for_ids, with_ttl};
@@ -146,6 +147,17 @@ fn a_dead_node_is_critical_as_soon_as_one_kind_of_its_leases_runs_out() {
         wait_for(&a, "health/node/b", "/Output", json!(["Agent not live or unreachable"])).await;
         wait_for(&a, "health/service/web", "/Checks/0/Status", json!(["critical"])).await;
         wait_for(&a, "catalog/nodes?node-meta=rack:b", "/Node", json!(["b"])).await;
+
+        a.put("/v1/catalog/register", json!({"Node": "x", "Address": "10.0.0.1"})).await.ok();
+        for (query, expected) in
+            [("", json!(["alive", "alive"])), ("?all", json!(["failed", "alive", "alive", "external"]))]
+        {
+            let rows = a.get(&format!("/api/v1/nodes{query}")).await.json();
+            assert_eq!(
+                Value::from_iter(rows.as_array().unwrap().iter().map(|row| row["state"].clone())),
+                expected
+            );
+        }
     });
 }
 
@@ -165,5 +177,38 @@ fn the_service_consul_has_the_members_that_answer() {
         wait_for(&a, "health/state/critical", "/Node", json!(["m3"])).await;
         cluster.resume("m3");
         wait_for(&a, path, "/Node/Node", json!(cluster.members())).await;
+    });
+}
+
+#[test]
+fn an_agent_does_not_select_by_metadata_that_it_may_not_read() {
+    for (prefix, status) in [("/other/", 403), ("/consul/nodes/", 403), ("/consul/", 200)] {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let ranges = [services::key_ranges(None).unwrap(), vec![KeyRange::prefix(prefix)]].concat();
+            let agent = cluster.agent_as("a", cluster.add_user("a", ranges).await, |_| {}).await;
+            for path in [
+                "health/service/web?filter=Node.Meta.rack!=a",
+                "catalog/services?filter=rack+in+NodeMeta",
+                "health/state/any?node-meta=rack:a",
+            ] {
+                assert_eq!(agent.get(&format!("/v1/{path}")).await.status, status, "{prefix} {path}");
+            }
+            agent.get("/v1/health/service/web?filter=Service.Meta.rack!=a").await.ok();
+        });
+    }
+}
+
+#[test]
+fn a_large_pattern_is_refused_for_a_long_text() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let a = start(&cluster, "a", false).await;
+        let node = json!({"Node": "x", "Address": "10.0.0.1", "Service": {"Service": "db"}, "NodeMeta": {"long": "a".repeat(20_000)}});
+        a.put("/v1/catalog/register", node).await.ok();
+        a.get("/v1/health/service/db?filter=Node.Meta.long+matches+%60b%7B900%7D%60")
+            .await
+            .fails(400, "too large for the texts");
+        assert_eq!(ids(&a, "db?filter=Node.Meta.long+matches+a").await, ["db"]);
     });
 }

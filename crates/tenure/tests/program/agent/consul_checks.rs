@@ -1,7 +1,14 @@
 //! Warnings, timeouts and redirects of the checks that the agent runs, and IDs that are defined twice. Most need `--like-consul`.
 
-use std::fs;
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    sync::Arc,
+    thread,
+};
 
+use rustls::{ServerConfig, ServerConnection, StreamOwned, crypto::ring, pki_types::PrivateKeyDer};
 use serde_json::{Value, json};
 
 use super::{checks::serve, register, wait_for_ids};
@@ -61,6 +68,60 @@ fn failures_before_warning_needs_no_flag() {
 }
 
 #[test]
+fn failures_before_warning_needs_the_flag_in_a_file_in_which_older_agents_ignore_it() {
+    for (flags, status, output) in
+        [(&[][..], "passing", ""), (&["--like-consul"], "warning", "exit status: 2")]
+    {
+        let server = Server::start();
+        let (mut check, write) = scripted(&server);
+        check["failures_before_warning"] = 1.into();
+        let agent = start(&server, &json!({"service": {"name": "web", "checks": [check]}}), flags);
+        wait_for_check(&agent, "service:web", "passing", "");
+        let runs = server.file("runs");
+        write(&format!("echo >> '{}'; exit 2", runs.display()));
+        wait_for("it has failed twice", || fs::read(&runs).is_ok_and(|lines| lines.len() > 2));
+        wait_for_check(&agent, "service:web", status, output);
+    }
+}
+
+/// Answers one request with 200. It refuses a client that offers only other protocols.
+fn serve_tls(protocol: &str) -> String {
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    #[expect(deprecated, reason = "as in the client")]
+    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .and_then(|builder| builder.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key))
+        .expect("valid");
+    config.alpn_protocols = vec![protocol.into()];
+    let connection = ServerConnection::new(Arc::new(config)).expect("valid");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    thread::spawn(move || {
+        let mut stream = StreamOwned::new(connection, listener.accept()?.0);
+        BufReader::new(&mut stream).lines().map_while(Result::ok).find(String::is_empty);
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+    });
+    address
+}
+
+#[test]
+fn tls_works_after_a_redirect_and_with_a_server_that_speaks_no_http() {
+    let server = Server::start();
+    let database = serve_tls("postgresql");
+    let (moved, _heads) =
+        serve(&format!("HTTP/1.1 302 Found\r\nLocation: https://{}/\r\n\r\n", serve_tls("http/1.1")));
+    let checks = [
+        json!({"name": "tcp", "tcp": database, "tcp_use_tls": true, "interval": "1000h", "timeout": "1h"}),
+        json!({"name": "http", "http": format!("http://{moved}/"), "interval": "1000h", "timeout": "1h"}),
+    ];
+    let agent =
+        start(&server, &json!({"checks": checks}), &["--like-consul", "--check-insecure-skip-tls-verify"]);
+    wait_for_check(&agent, "tcp", "passing", &format!("{database} accepts connections"));
+    wait_for_check(&agent, "http", "passing", "HTTP 200 OK");
+}
+
+#[test]
 fn http_checks_warn_and_follow_redirects_and_store_no_body() {
     let server = Server::start();
     let redirect =
@@ -89,7 +150,7 @@ fn http_checks_warn_and_follow_redirects_and_store_no_body() {
 fn a_tcp_check_with_tls_needs_a_handshake_and_short_times_are_accepted() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = silent.local_addr().expect("it is bound");
     let plain = json!({"TCP": address, "Interval": "1ms"});
     let secure = json!({"TCP": address, "Interval": "1h", "Timeout": "100ms", "TCPUseTLS": true, "TLSSkipVerify": true});
@@ -102,7 +163,7 @@ fn a_tcp_check_with_tls_needs_a_handshake_and_short_times_are_accepted() {
 #[test]
 fn the_last_definition_counts_but_a_request_cannot_divert_the_check_of_a_file() {
     let server = Server::start();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("it is bound").port();
     let web = |tag: &str| json!({"name": "web", "address": "127.0.0.1", "port": port, "tags": [tag]});
     let mut first = web("first");

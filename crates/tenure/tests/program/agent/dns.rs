@@ -73,7 +73,7 @@ fn put_instances(server: &Server, service: &str, endpoints: impl Iterator<Item =
     let put = |(id, endpoint)| format!("put /services/{service}/{id} {endpoint}\n");
     for puts in endpoints.enumerate().map(put).collect::<Vec<_>>().chunks(1000) {
         let input = format!("\n{}\n\n", puts.concat());
-        assert_eq!(crate::harness::run_with_input(server.command(&["txn"]), &input).0, Some(0));
+        assert_eq!(crate::harness::run_with_input(server.admin().command(&["txn"]), &input).0, Some(0));
     }
 }
 

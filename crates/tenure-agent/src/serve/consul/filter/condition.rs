@@ -32,6 +32,7 @@ pub(in crate::serve::consul) struct Condition {
     /// It applies to each item of a list, so `Checks.Status != passing` differs from `not Checks.Status == passing`.
     is_negated: bool,
     pub(super) reads_details: bool,
+    pub(super) reads_node_meta: bool,
 }
 
 /// Leads from a JSON value to a part of it.
@@ -64,6 +65,7 @@ impl Condition {
         let mut shape = row;
         let mut steps = Vec::new();
         let mut reads_details = false;
+        let mut reads_node_meta = false;
         for name in selector {
             if let Shape::List(item) = shape {
                 steps.push(Step::AnyItem);
@@ -72,16 +74,29 @@ impl Condition {
             let (step, inner) = Step::resolve(shape, name)?;
             steps.push(step);
             shape = inner;
-            if let Shape::Detail(inner) = shape {
+            reads_node_meta |= matches!(shape, Shape::NodeMeta(_));
+            if let Shape::Detail(inner) | Shape::NodeMeta(inner) = shape {
                 reads_details = true;
                 shape = inner;
             }
         }
-        Ok(Condition { steps, test: Test::new(shape, operator, value)?, is_negated, reads_details })
+        Ok(Condition {
+            steps,
+            test: Test::new(shape, operator, value)?,
+            is_negated,
+            reads_details,
+            reads_node_meta,
+        })
     }
 
     pub(super) fn accepts(&self, row: &Value) -> bool {
         self.holds(row, &self.steps)
+    }
+
+    /// The most steps that its regular expression can take on this row.
+    pub(super) fn cost(&self, row: &Value) -> u64 {
+        let Test::Matches(pattern) = &self.test else { return 0 };
+        pattern.get_nfa().states().len() as u64 * text_len(row, &self.steps) as u64
     }
 
     fn holds(&self, value: &Value, steps: &[Step]) -> bool {
@@ -149,6 +164,16 @@ impl Test {
     }
 }
 
+/// The length of all texts that the steps lead to.
+fn text_len(value: &Value, steps: &[Step]) -> usize {
+    match steps {
+        [] => value.as_str().map_or(0, str::len),
+        [Step::Field(name), rest @ ..] => text_len(&value[*name], rest),
+        [Step::Key(key), rest @ ..] => text_len(&value[key], rest),
+        [Step::AnyItem, rest @ ..] => items(value).iter().map(|item| text_len(item, rest)).sum(),
+    }
+}
+
 fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
@@ -178,7 +203,7 @@ fn usage(shape: &Shape) -> String {
         Shape::Text => "use ==, !=, `in`, `contains` or `matches`".to_owned(),
         Shape::Number | Shape::Bool => "use == or !=".to_owned(),
         Shape::List(Shape::Text) | Shape::Map(_) => "use `in`, `contains` or `is empty`".to_owned(),
-        Shape::List(inner) | Shape::Detail(inner) => usage(inner),
+        Shape::List(inner) | Shape::Detail(inner) | Shape::NodeMeta(inner) => usage(inner),
         Shape::Object(fields) => {
             let names: Vec<_> = fields.iter().map(|(name, _)| *name).collect();
             format!("use one of the fields {}", names.join(", "))

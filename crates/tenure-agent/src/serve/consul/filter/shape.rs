@@ -2,7 +2,7 @@
 //!
 //! The tables include fields of Consul that the agent never sets, such as `Kind`. Programs use them to leave out proxies.
 
-use self::Shape::{Bool, Detail, List, Map, Number, Object, Text};
+use self::Shape::{Bool, Detail, List, Map, NodeMeta, Number, Object, Text};
 
 pub(in crate::serve::consul) enum Shape {
     Text,
@@ -13,6 +13,8 @@ pub(in crate::serve::consul) enum Shape {
     Object(&'static [(&'static str, Shape)]),
     /// A field that callers without a token do not see.
     Detail(&'static Shape),
+    /// A detail that the agent knows only if it may read the records of nodes.
+    NodeMeta(&'static Shape),
 }
 
 /// A row of `health/service`.
@@ -27,7 +29,7 @@ pub(in crate::serve::consul) const NODE: Shape = Object(&[
     ("Partition", Text),
     ("PeerName", Text),
     ("TaggedAddresses", Map(&Text)),
-    ("Meta", META),
+    ("Meta", NODE_META),
 ]);
 
 pub(in crate::serve::consul) const SERVICE: Shape = Object(&[
@@ -68,7 +70,7 @@ pub(in crate::serve::consul) const LISTED: Shape = Object(&[
     ("Address", Text),
     ("Datacenter", Text),
     ("TaggedAddresses", Map(&Text)),
-    ("NodeMeta", META),
+    ("NodeMeta", NODE_META),
     ("ServiceKind", Text),
     ("ServiceID", Text),
     ("ServiceName", Text),
@@ -100,6 +102,7 @@ pub(in crate::serve::consul) const MEMBER: Shape = Object(&[
 ]);
 
 const META: Shape = Detail(&Map(&Text));
+const NODE_META: Shape = NodeMeta(&Map(&Text));
 const ADDRESS: Shape = Object(&[("Address", Text), ("Port", Number)]);
 const WEIGHTS: Shape = Object(&[("Passing", Number), ("Warning", Number)]);
 const CONNECT: Shape = Object(&[("Native", Bool)]);

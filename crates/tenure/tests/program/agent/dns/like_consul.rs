@@ -3,6 +3,7 @@
 use hickory_proto::rr::RecordType::{PTR, TXT};
 
 use super::*;
+use crate::harness::{free_address, is_secured};
 
 #[test]
 fn records_have_the_names_and_addresses_that_consul_gives_them() {
@@ -10,9 +11,11 @@ fn records_have_the_names_and_addresses_that_consul_gives_them() {
     let agent = Agent::start(&server.admin(), &["--like-consul", "--node=one", "--address=127.0.0.1"]);
     let write = |body| agent.put("/v1/catalog/register", body).ok();
     let long = "x".repeat(300);
+    // In the secured pass, the agent requires tokens.
+    let meta = if is_secured() { json!({"rfc1035-a": "a=b``"}) } else { json!({"a": "b`"}) };
     let tagged = json!({"lan_ipv4": {"Address": "10.0.0.4"}});
     write(
-        json!({"Node": "ext", "Address": "10.0.0.1", "NodeMeta": {"a": "b`"}, "Service": {"Service": "db", "Port": 5}}),
+        json!({"Node": "ext", "Address": "10.0.0.1", "NodeMeta": meta, "Service": {"Service": "db", "Port": 5}}),
     );
     write(
         json!({"Node": "v6", "Address": "10.0.0.2", "TaggedAddresses": {"lan_ipv6": "fd00::2"}, "Service": {"Service": "dual"}}),
@@ -114,4 +117,29 @@ fn a_large_service_gets_a_subset_that_is_not_marked_as_truncated() {
     let mut stream = connect(&agent);
     stream.write_all(&framed(&query("many.service.consul", SRV))).expect("it is sent");
     check(read_answer(&mut stream), 500);
+}
+
+#[test]
+fn metadata_that_needs_a_token_is_not_served() {
+    let server = Server::start();
+    let flags = [
+        "--like-consul",
+        "--require-tokens",
+        "--address=127.0.0.1",
+        "--node-meta=rack:secret",
+        "--node-meta=rfc1035-a:public",
+    ];
+    let agent = Agent::start(&server.admin(), &flags);
+    register(&agent, json!({"Name": "web"}));
+    let service =
+        "NoError @ 1 1 0 a.node.dc1.consul. + a.node.dc1.consul. 127.0.0.1, a.node.dc1.consul. public";
+    expect(&agent, &[("a.node.consul", TXT, "NoError @ public"), ("web.service.consul", SRV, service)]);
+}
+
+#[test]
+fn a_member_on_localhost_has_an_address() {
+    let url = format!("http://{}", free_address()).replace("127.0.0.1", "localhost");
+    let server = Server::start_with(&["--name=m1", "--advertise-client-urls", &url]);
+    let agent = Agent::start(&server.admin(), &["--like-consul"]);
+    expect(&agent, &[("m1.node.consul", A, "NoError @ 127.0.0.1")]);
 }
