@@ -103,6 +103,7 @@ const WORDINGS = {
     target: href('services', { tab: 'nodes', prefix: name }),
     detail: dotted(t('critical'), data(check)),
   }),
+  node_down: () => ({ area: t('Node'), target: href('services', { tab: 'nodes' }), detail: t('unreachable') }),
   job_failed: (one) => ofJob(one, result(one.result)[1]),
   job_without_runner: (one) => ofJob(one, t('nobody runs it')),
   job_hung: (one) => ofJob(one, t('a run hangs')),

@@ -37,6 +37,8 @@
 //! # Ok(()) }
 //! ```
 
+#[cfg(feature = "serve")]
+pub(crate) mod abandoned;
 mod address;
 mod changes;
 mod check;
@@ -78,14 +80,6 @@ use tenure_client::{
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
-pub(crate) use self::{
-    check_state::CheckStatus,
-    listing::list as list_instances,
-    reach::Reach,
-    reconcile::{StageSink, Start},
-    registration::Handle,
-    removal::Removal,
-};
 #[cfg(feature = "serve")]
 pub(crate) use self::{
     changes::{Causes, KeyChanges, Revisions},
@@ -98,6 +92,14 @@ pub(crate) use self::{
     stage_cell::{StageCell, StageQueue},
     state_start::{StateStart, state_starts},
     status::Stage,
+};
+pub(crate) use self::{
+    check_state::CheckStatus,
+    listing::list as list_instances,
+    reach::Reach,
+    reconcile::{StageSink, Start},
+    registration::Handle,
+    removal::Removal,
 };
 use self::{
     gate::RenewalGate,
@@ -347,7 +349,9 @@ impl Services {
     /// Keeps all registrations from sending requests until the result is dropped. Call it before the first one starts.
     #[cfg(feature = "serve")]
     pub(crate) fn pause(&self) -> tokio::sync::OwnedSemaphorePermit {
-        Arc::clone(&self.rounds).try_acquire_many_owned(ROUNDS_MAX as u32).expect("no registration has started")
+        Arc::clone(&self.rounds)
+            .try_acquire_many_owned(ROUNDS_MAX as u32)
+            .expect("no registration has started")
     }
 
     /// Runs the checks of a node, and registers nothing. `states` gets the labels with their results, followed by those without a check.

@@ -3,7 +3,7 @@
 use std::{borrow::Cow, ops::Deref};
 
 use super::local::{DETAILS, Details, SERVICE_MAINTENANCE, Weights, default_check_id, split_id};
-use crate::services::{CheckState, CheckStatus, Instance, Level, State, unpack_checks};
+use crate::services::{CheckState, CheckStatus, Instance, Level, Record, Revisions, State, unpack_checks};
 
 /// The weights of an instance that has none of its own.
 pub(super) const WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
@@ -12,6 +12,7 @@ pub(super) const WEIGHTS: Weights = Weights { passing: 1, warning: 1 };
 pub(super) struct CheckedInstance {
     pub(super) instance: Instance,
     pub(super) states: Box<[CheckState]>,
+    pub(super) revisions: Revisions,
 }
 
 /// A check as callers see it.
@@ -23,14 +24,26 @@ pub(super) struct Check<'a> {
     pub(super) status: CheckStatus,
     pub(super) output: &'a str,
     pub(super) is_of_node: bool,
+    pub(super) definition: Option<&'a serde_json::Value>,
 }
 
 impl CheckedInstance {
     /// `checks` is the field of its value.
-    pub(super) fn stored(mut instance: Instance, checks: Option<Vec<CheckState>>) -> CheckedInstance {
+    pub(super) fn stored(
+        mut instance: Instance,
+        checks: Option<Vec<CheckState>>,
+        revisions: Revisions,
+    ) -> CheckedInstance {
         // The parser leaves room for at least four.
         instance.record.tags.shrink_to_fit();
-        CheckedInstance { states: unpack_checks(checks, &instance.record).into(), instance }
+        let states = match checks {
+            // An instance without checks gains none when `abandoned.rs` marks it.
+            Some(checks) if instance.state == State::Late && checks.iter().all(|one| one.is_of_node) => {
+                checks
+            }
+            checks => unpack_checks(checks, &instance.record),
+        };
+        CheckedInstance { states: states.into(), instance, revisions }
     }
 
     /// The checks of its node, its own, and one for its maintenance. Its own are critical while it is late, because nobody runs them.
@@ -57,6 +70,7 @@ impl CheckedInstance {
             status: CheckStatus::Critical,
             output: "",
             is_of_node: false,
+            definition: None,
         });
         self.states.iter().map(complete).chain(maintenance)
     }
@@ -72,10 +86,19 @@ impl Deref for CheckedInstance {
 
 impl Check<'_> {
     pub(super) fn of(state: &CheckState) -> Check<'_> {
-        let CheckState { id, name, kind, notes, status, output, is_of_node } = state;
+        let CheckState { id, name, kind, notes, status, output, is_of_node, definition } = state;
         let id = Cow::Borrowed(&**id);
         let name = Cow::Borrowed(&**name);
-        Check { id, name, kind, notes, status: *status, output, is_of_node: *is_of_node }
+        Check {
+            id,
+            name,
+            kind,
+            notes,
+            status: *status,
+            output,
+            is_of_node: *is_of_node,
+            definition: definition.as_deref(),
+        }
     }
 }
 
@@ -109,5 +132,9 @@ pub(super) fn weight(instance: &Instance) -> u16 {
 }
 
 pub(super) fn details(instance: &Instance) -> Details {
-    instance.record.meta.get(DETAILS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    record_details(&instance.record)
+}
+
+pub(super) fn record_details(record: &Record) -> Details {
+    record.meta.get(DETAILS).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }

@@ -103,6 +103,7 @@ impl Lease {
     pub(super) async fn resume(
         client: &Client,
         group: &LeaseGroup,
+        name: &InstanceName,
         id: LeaseId,
         ttl: Duration,
         grace: Duration,
@@ -111,7 +112,12 @@ impl Lease {
             Err(error) if error.is_permission_denied() => return Ok(Err(End::Lost(error.to_string()))),
             renewed => renewed?.pop(),
         };
+        // A copied state directory has the leases of another node. Renewing them would keep its instances healthy after its death.
+        let is_foreign = |lease: &Row| !lease.holder.is_empty() && lease.holder != name.to_string();
         match renewed {
+            Some(grant) if grant.details().is_some_and(|granted| is_foreign(&granted.lease)) => {
+                Ok(Err(End::Lost("its lease belongs to another instance".to_owned())))
+            }
             Some(grant) => {
                 let terms = grant.details().map(|granted| (granted.lease.ttl_ms, granted.lease.grace_ms));
                 Ok(Ok(Lease::keep(client, group, &grant, terms != Some((ms(ttl), ms(grace))))))

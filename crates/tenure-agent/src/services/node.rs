@@ -3,8 +3,9 @@
 //!
 //! A [`Node`] is attached to the agent's lease, and means that the agent runs. A `NodeRecord` outlives the agent.
 
+use std::collections::BTreeMap;
 #[cfg(feature = "serve")]
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tenure_client::mvccpb::KeyValue;
@@ -12,8 +13,10 @@ use tenure_client::mvccpb::KeyValue;
 use super::check_state::CheckState;
 
 pub(crate) const NODES: &str = "/consul/nodes/";
-#[cfg(feature = "serve")]
 pub(crate) const RECORDS: &str = "/consul/node-records/";
+
+/// The prefix of both the agents' keys and the records, so that one read has them at the same revision.
+pub(crate) const NODES_AND_RECORDS: &str = "/consul/node";
 
 /// How long the record of a stopped agent is kept. This is Consul's default.
 #[cfg(feature = "serve")]
@@ -41,7 +44,6 @@ pub(crate) struct Node {
 }
 
 /// The durable record of a node.
-#[cfg(feature = "serve")]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct NodeRecord {
@@ -62,6 +64,9 @@ pub(crate) struct NodeRecord {
     /// Its agent was removed with `leave` or `force-leave`.
     #[serde(rename = "left", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_left: bool,
+    /// Its agent has `--like-consul`, so it is a problem if that stops without leaving.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) like_consul: bool,
 }
 
 impl Node {
@@ -71,13 +76,13 @@ impl Node {
     }
 }
 
-#[cfg(feature = "serve")]
 impl NodeRecord {
     pub(crate) fn decode(stored: &KeyValue) -> Option<NodeRecord> {
         let record: NodeRecord = serde_json::from_slice(&stored.value).ok()?;
         (stored.key == record_key(&record.name)).then_some(record)
     }
 
+    #[cfg(feature = "serve")]
     pub(crate) fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("all keys are texts")
     }
@@ -88,7 +93,6 @@ pub(crate) fn key(name: &str) -> String {
     format!("{NODES}{}", name.to_lowercase())
 }
 
-#[cfg(feature = "serve")]
 pub(crate) fn record_key(name: &str) -> String {
     format!("{RECORDS}{}", name.to_lowercase())
 }

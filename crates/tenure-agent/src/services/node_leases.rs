@@ -25,16 +25,25 @@ impl InstanceLease {
 /// Those that the user can see.
 pub(crate) async fn list(client: &Client, node: &str) -> Result<Vec<InstanceLease>, ClientError> {
     let suffix = format!("@{}", node.to_lowercase());
-    let mut request =
-        ListRequest { contains: suffix.clone(), keys: true, limit: PAGE_LEN, ..ListRequest::default() };
+    let request = ListRequest { contains: suffix.clone(), ..ListRequest::default() };
+    let is_wanted = |lease: &Lease| lease.holder.to_lowercase().ends_with(&suffix) && is_of_instance(lease);
+    find(client, request, |lease| is_wanted(lease).then(|| InstanceLease::of(lease))).await
+}
+
+/// Reads leases with their keys, and keeps only what `select` returns.
+pub(super) async fn find<T, I: IntoIterator<Item = T>>(
+    client: &Client,
+    request: ListRequest,
+    select: impl Fn(&Lease) -> I,
+) -> Result<Vec<T>, ClientError> {
+    let mut request = ListRequest { keys: true, limit: PAGE_LEN, ..request };
     let mut found = Vec::new();
     loop {
         let page = match client.list_leases(request.clone()).await {
             Err(error) if error.needs_upgrade() => return Ok(found),
             page => page?,
         };
-        let of_node = page.leases.iter().filter(|lease| lease.holder.to_lowercase().ends_with(&suffix));
-        found.extend(of_node.filter(|lease| is_of_instance(lease)).map(InstanceLease::of));
+        found.extend(page.leases.iter().flat_map(&select));
         if page.next_page.is_empty() {
             return Ok(found);
         }
@@ -47,10 +56,15 @@ fn is_of_instance(lease: &Lease) -> bool {
     let Some(name) = InstanceName::of_key(lease.holder.as_bytes(), "") else { return false };
     match lease.key_count {
         // It has lost its key to a newer registration.
-        0 => u128::from(lease.grace_ms) >= REAP_AFTER.as_millis(),
+        0 => is_like_consul(lease),
         1 => lease.keys == [name.instance_key()],
         _ => false,
     }
+}
+
+/// Whether it has the grace period of `--like-consul`.
+pub(super) fn is_like_consul(lease: &Lease) -> bool {
+    u128::from(lease.grace_ms) >= REAP_AFTER.as_millis()
 }
 
 /// The current state of those that still exist.

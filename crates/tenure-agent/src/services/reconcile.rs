@@ -216,11 +216,12 @@ impl Registrar {
     }
 
     async fn resume(&mut self, id: LeaseId, key: &KeyValue) -> Result<Option<End>, ClientError> {
-        let resumed = match Lease::resume(&self.client, &self.group, id, self.ttl, self.grace).await? {
-            // Only the key proves that the ID still belongs to the same lease.
-            Ok(lease) if key.lease != id.0 => lease.end(&self.client).await?.map_or(Ok(lease), Err),
-            resumed => resumed,
-        };
+        let resumed =
+            match Lease::resume(&self.client, &self.group, &self.name, id, self.ttl, self.grace).await? {
+                // Only the key proves that the ID still belongs to the same lease.
+                Ok(lease) if key.lease != id.0 => lease.end(&self.client).await?.map_or(Ok(lease), Err),
+                resumed => resumed,
+            };
         self.earlier = None;
         match resumed {
             Ok(lease) => (self.lease, self.round_state.attached) = (Some(lease.behind(&self.gate)), Some(id)),

@@ -114,6 +114,8 @@ pub enum Detail {
     LongQueue {
         waiting: usize,
     },
+    /// An agent with `--like-consul` has stopped without leaving.
+    NodeDown,
 }
 
 macro_rules! kinds {
@@ -147,6 +149,7 @@ kinds! {
     NodeFailing           "node_failing"            Critical;
     QuorumLost            "quorum_lost"             Warning;
     StoreNearlyFull       "store_nearly_full"       Warning;
+    NodeDown              "node_down"               Warning;
     ServiceLate           "service_late"            Warning;
     ServiceWarning        "service_warning"         Warning;
     JobMissed             "job_missed"              Warning;
@@ -205,6 +208,7 @@ fn sentence(name: &Text, detail: &Detail) -> String {
         ServiceInMaintenance => format!("all instances of service {name} are in maintenance"),
         ServiceWarning => format!("a check of service {name} warns"),
         NodeFailing { check } => format!("the check {check} of node {name} is critical"),
+        NodeDown => format!("the agent of node {name} has stopped or is unreachable"),
         JobFailed { result } => format!("job {name} has failed: {result}"),
         JobWithoutRunner => format!("nobody runs job {name}"),
         JobHung { at } => format!("job {name} has been running since {at}"),

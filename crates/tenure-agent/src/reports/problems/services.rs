@@ -1,4 +1,4 @@
-//! Finds the problems of services and of nodes (running agents). The agent applies the same rules to its copies.
+//! Finds the problems of services and of nodes (agents). The agent applies the same rules to its copies.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -15,7 +15,7 @@ use crate::{
     reports::services::counts,
     services::{
         CheckStatus, Instance, Level, Removal, State, list_instances,
-        node::{NODES, Node},
+        node::{NODES, NODES_AND_RECORDS, Node, NodeRecord},
     },
     view,
 };
@@ -116,15 +116,25 @@ fn most_at_once(removals: &[&Removal]) -> usize {
 }
 
 pub(super) async fn check_nodes(client: &Client) -> Result<Findings, ClientError> {
-    let records = client.get(Get::prefix(NODES)).await?.kvs;
-    Ok(of_nodes(&records.iter().filter_map(Node::decode).collect::<Vec<_>>()))
+    let keys = match client.get(Get::prefix(NODES_AND_RECORDS)).await {
+        // Older roles cover only the running agents.
+        Err(error) if error.is_permission_denied() => client.get(Get::prefix(NODES)).await?.kvs,
+        found => found?.kvs,
+    };
+    let nodes: Vec<_> = keys.iter().filter_map(Node::decode).collect();
+    let records: Vec<_> = keys.iter().filter_map(NodeRecord::decode).collect();
+    Ok(of_nodes(&nodes, &records))
 }
 
-pub fn of_nodes(nodes: &[Node]) -> Findings {
+pub fn of_nodes(nodes: &[Node], records: &[NodeRecord]) -> Findings {
     let problem = |node: &Node| {
         let failed = node.checks.iter().find(|check| check.status == CheckStatus::Critical)?;
         let check = if failed.name.is_empty() { &failed.id } else { &failed.name }.to_string();
         Some(Problem::new(&node.name, Detail::NodeFailing { check }))
     };
-    Findings::new(nodes.iter().filter_map(problem).collect(), None)
+    let running: HashSet<_> = nodes.iter().map(|node| node.name.to_lowercase()).collect();
+    let down = (records.iter())
+        .filter(|one| one.like_consul && !one.has_left && !running.contains(&one.name.to_lowercase()))
+        .map(|one| Problem::new(&one.name, Detail::NodeDown));
+    Findings::new(nodes.iter().filter_map(problem).chain(down).collect(), None)
 }

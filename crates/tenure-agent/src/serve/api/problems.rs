@@ -62,7 +62,7 @@ async fn check_copies(agent: Arc<Context>) -> BTreeMap<Area, Findings> {
         found.insert(Area::Services, findings);
     }
     if agent.nodes.has_joined() {
-        found.insert(Area::Nodes, services::of_nodes(&agent.nodes.agents()));
+        found.insert(Area::Nodes, services::of_nodes(&agent.nodes.agents(), &agent.nodes.stopped()));
     }
     found
 }

@@ -176,6 +176,7 @@ async fn set_service_maintenance(
     OwnInstance { service, id }: OwnInstance,
     reason: Option<&str>,
 ) -> Result<Response> {
+    agent.local.admission.require().await?;
     let changed = match reason {
         Some(reason) => start_maintenance(agent, &service, &id, reason).await,
         None => agent.services.end_maintenance(&service, &id).await,

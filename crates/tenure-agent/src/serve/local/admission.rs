@@ -1,9 +1,16 @@
 //! Keeps an agent's instances from changing the cluster until `nodes.rs` has found that no other agent has its name. Their checks run
 //! meanwhile.
 
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::{
+    sync::{OwnedSemaphorePermit, watch},
+    time::timeout,
+};
 
-use crate::services::Services;
+use super::CLUSTER_WAIT_MAX;
+use crate::{
+    serve::problem::{Problem, Result},
+    services::Services,
+};
 
 /// Holds the pause of all registrations until it is granted.
 pub(in crate::serve) struct Admission(watch::Sender<Option<OwnedSemaphorePermit>>);
@@ -20,6 +27,16 @@ impl Admission {
 
     pub(in crate::serve) fn is_granted(&self) -> bool {
         self.0.borrow().is_none()
+    }
+
+    /// Waits briefly for it. Call this before a request writes in the node's name.
+    pub(in crate::serve) async fn require(&self) -> Result<()> {
+        match timeout(CLUSTER_WAIT_MAX, self.until_granted()).await {
+            Ok(true) => Ok(()),
+            _ => Err(Problem::unavailable(
+                "the agent has not joined yet; the cluster is unreachable, or another agent has this --node",
+            )),
+        }
     }
 
     /// Returns false if the agent has stopped before.

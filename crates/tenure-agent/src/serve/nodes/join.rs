@@ -89,8 +89,8 @@ impl Nodes {
         let mut resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
         let ttl_ms = self.ttl.as_millis() as u64;
         let details = resumed.as_ref().and_then(AnyGrant::details);
-        // Without the flag, another agent may share the lease and rely on its TTL.
-        if self.like_consul && details.is_some_and(|granted| granted.lease.ttl_ms != ttl_ms) {
+        // A shorter TTL would not move the deadline, and would hide the renewals from `name.rs` until then.
+        if self.like_consul && details.is_some_and(|granted| granted.lease.ttl_ms < ttl_ms) {
             self.client.renewals().renew(earlier.as_slice(), Some(self.ttl)).await?;
             resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
         }

@@ -27,10 +27,8 @@ impl Nodes {
             return Err(Problem::new(hyper::StatusCode::NOT_IMPLEMENTED, text));
         }
         // During an outage, the request fails here, and the agent keeps running.
+        self.local.admission.require().await?;
         let listed = self.read_holder().await?;
-        if !self.local.admission.is_granted() {
-            return Err(Problem::unavailable("the agent has not joined yet"));
-        }
         if self.is_leaving.send_replace(true) {
             return Ok(());
         }
@@ -54,8 +52,8 @@ impl Nodes {
     /// Ends this agent, because the holder has its name.
     pub(super) async fn give_way(&self, holder: Node) {
         let leases = self.local.detach().await;
-        // A copy of the state directory has the same leases as the original.
-        if !self.local.node.identity.is_that_of(&holder) {
+        // A copy of the state directory has the same leases as the original, even if its ID was deleted.
+        if self.local.admission.is_granted() && !self.local.node.identity.is_that_of(&holder) {
             // Otherwise, they expire.
             let _ = node_leases::revoke(&self.client, &leases, "another agent has taken over its node").await;
         }

@@ -61,6 +61,92 @@ async fn busy_agent(cluster: &TestCluster) -> TestAgent {
     agent
 }
 
+fn copy_instances(agent: &TestAgent, host: &str) {
+    let folder = format!("{host}.agent/instances");
+    fs::create_dir_all(&folder).expect("a folder");
+    for file in fs::read_dir(agent.state_file("instances")).expect("a folder").flatten() {
+        fs::copy(file.path(), format!("{folder}/{}", file.file_name().display())).expect("a copy");
+    }
+}
+
+/// The instances of `web`, as a plain etcd client reads them.
+async fn values(cluster: &TestCluster) -> Vec<Value> {
+    let keys = keys(cluster, "/services/web/").await;
+    keys.iter().map(|key| serde_json::from_slice(&key.value).expect("JSON")).collect()
+}
+
+#[test]
+fn the_values_of_a_dead_agent_say_critical_until_it_returns() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let one = cluster.agent_with("a", like_consul).await;
+        let other = cluster.agent("b").await;
+        for count in 0..3 {
+            let checks = vec![json!({"TTL": "1h", "Status": "passing"}); count];
+            register(&one, json!({"Name": "web", "ID": count.to_string(), "Checks": checks})).await;
+        }
+        let check_count = async || other.get("/v1/health/checks/web").await.json().as_array().unwrap().len();
+        let before = values(&cluster).await;
+        for crashes in [false, true] {
+            if crashes {
+                cluster.kill("a");
+            } else {
+                cluster.refuse("a");
+            }
+            sleep(25 * SECOND).await;
+            assert_eq!(values(&cluster).await, before);
+            sleep(16 * SECOND).await;
+            assert!(values(&cluster).await.iter().all(|value| value["health"] == "critical"));
+            assert_eq!(check_count().await, 3);
+            if crashes {
+                cluster.restart("a");
+            } else {
+                cluster.heal("a");
+            }
+            wait_for_ids(&other, "web?passing", &["0", "1", "2"]).await;
+            assert_eq!(values(&cluster).await, before);
+        }
+    });
+}
+
+#[test]
+fn a_dead_node_is_a_problem_only_if_it_had_the_flag() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        cluster.agent_with("a", like_consul).await;
+        let plain = cluster.agent_with("b", |settings| settings.grace = HOUR).await;
+        register(&plain, with_ttl("web-1")).await;
+        let other = cluster.agent("c").await;
+        // It does not join, so it reads the nodes from the cluster.
+        let console = cluster.agent_with("d", |settings| settings.instance_count_max = 0).await;
+        cluster.kill("a");
+        cluster.kill("b");
+        for count in [1, 0] {
+            sleep(60 * SECOND).await;
+            for agent in [&other, &console] {
+                let report = agent.get("/api/v1/problems").await.json().to_string();
+                assert_eq!(report.matches("the agent of node").count(), count, "{report}");
+            }
+            put(&other, "/v1/agent/force-leave/a").await;
+        }
+        assert_eq!(values(&cluster).await[0]["health"], "healthy", "only the flag lets others mark it");
+    });
+}
+
+#[test]
+fn a_renamed_clone_does_not_keep_the_original_healthy() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let original = cluster.agent_with("a", like_consul).await;
+        register(&original, with_ttl("web-1")).await;
+        copy_instances(&original, "b");
+        cluster.agent_with("b", like_consul).await;
+        cluster.kill("a");
+        sleep(15 * SECOND).await;
+        assert_eq!(super::instances(&cluster).await[0]["state"], "late");
+    });
+}
+
 #[test]
 fn a_dead_node_stays_failed_until_it_returns_or_is_reaped() {
     simulate(async || {
@@ -117,23 +203,48 @@ fn critical_after_applies_to_resumed_instances_and_changes_no_other_time() {
 }
 
 #[test]
+fn a_longer_ttl_applies_to_the_node_and_interrupts_nothing() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let old = busy_agent(&cluster).await;
+        let created = keys(&cluster, "/services/web/").await[0].create_revision;
+        cluster.kill("a");
+        launch(&cluster, "new", |settings| {
+            node_a(settings);
+            settings.state_dir = old.state_file("");
+            settings.ttl = 2 * HOUR;
+        });
+        for _ in 0..100 {
+            sleep(SECOND / 10).await;
+            assert!(all_are(&cluster, "healthy").await);
+        }
+        assert_eq!(keys(&cluster, "/services/web/").await[0].create_revision, created);
+        assert_eq!(session_count(&cluster).await, 1);
+        let lease = LeaseId(keys(&cluster, "/consul/nodes/a").await[0].lease);
+        assert_eq!(cluster.admin().time_to_live(lease, false).await.unwrap().granted_ttl, 7200);
+    });
+}
+
+#[test]
 fn a_second_agent_is_refused_before_it_changes_anything() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let first = busy_agent(&cluster).await;
+        register(&first, with_ttl("web-3")).await;
         let before = keys(&cluster, "/").await;
-        fs::create_dir_all("clone.agent/instances").unwrap();
+        copy_instances(&first, "clone");
+        copy_instances(&first, "clone-without-id");
         fs::copy(first.state_file("node-id"), "clone.agent/node-id").unwrap();
-        for file in fs::read_dir(first.state_file("instances")).unwrap().map(Result::unwrap) {
-            fs::copy(file.path(), format!("clone.agent/instances/{}", file.file_name().display())).unwrap();
-        }
-        for host in ["stranger", "clone"] {
+        for host in ["stranger", "clone", "clone-without-id"] {
             let second = launch(&cluster, host, node_a);
             cluster.refuse(host);
             second.wait_until_listening().await;
             register(&second, with_ttl("web-1")).await;
             register(&second, with_ttl("web-2")).await;
             put(&second, "/v1/agent/service/deregister/web-1").await;
+            register(&second, with_ttl("web-3")).await;
+            let maintenance = second.put("/v1/agent/service/maintenance/web-3?enable=true", json!({})).await;
+            maintenance.fails(503, "has not joined");
             cluster.heal(host);
             wait_for_log(&cluster, host, REFUSED).await;
             sleep(5 * SECOND).await;

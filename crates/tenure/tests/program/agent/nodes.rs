@@ -66,3 +66,15 @@ fn an_agent_can_leave_when_it_is_terminated() {
     assert!(spare.process.wait().success());
     wait_for("the node has left", || !is_listed());
 }
+
+#[test]
+fn an_explicit_grace_period_replaces_that_of_consul() {
+    let server = Server::start();
+    let other = Agent::start(&server.admin(), &["--like-consul", "--node=other"]);
+    let one = Agent::start(&server.admin(), &["--like-consul", "--ttl=1s", "--grace=100ms"]);
+    let is_listed = || other.get("/v1/health/service/web").json() != json!([]);
+    one.put("/v1/agent/service/register", json!({"Name": "web"})).ok();
+    wait_for("the instance is listed", is_listed);
+    one.process.signal(rustix::process::Signal::KILL);
+    wait_for("the instance is removed", || !is_listed());
+}
