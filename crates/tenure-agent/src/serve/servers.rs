@@ -29,7 +29,7 @@ use crate::{
 
 pub(super) const SERVICE: &str = "consul";
 
-/// Every agent asks every member, also over weak links. After a change, the pause starts at [`RETRY_PAUSE`], and doubles.
+/// Every agent asks every member, also over weak links. Once a member fails, the pause starts at [`RETRY_PAUSE`], and doubles.
 const PAUSE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -73,24 +73,22 @@ impl Servers {
         };
         let has_changed = self.replace(first.into_iter().map(|member| (member.into(), true)), &catalog);
         let mut unwritten_count = usize::from(has_changed);
-        let mut pause = PAUSE;
+        let mut retry_pause = RETRY_PAUSE;
         let connections = Connections::default();
         loop {
             // An outage keeps the last list, as for all other services.
             if let Ok(cluster) = cluster_through(&client, &connections).await {
                 let members = cluster.members.into_iter().map(|one| (one.member, one.status.is_some()));
-                if self.replace(members, &catalog) {
-                    unwritten_count += 1;
-                    pause = RETRY_PAUSE;
-                }
+                unwritten_count += usize::from(self.replace(members, &catalog));
             }
             while unwritten_count > 0
                 && !client.put(Put::new(CHANGE_KEY, "")).await.is_err_and(|error| error.is_transient())
             {
                 unwritten_count -= 1;
             }
-            sleep(pause).await;
-            pause = PAUSE.min(2 * pause);
+            let all_answer = self.instances.borrow().iter().all(|one| one.state == State::Healthy);
+            sleep(if all_answer { PAUSE } else { retry_pause }).await;
+            retry_pause = if all_answer { RETRY_PAUSE } else { PAUSE.min(2 * retry_pause) };
         }
     }
 
