@@ -13,7 +13,7 @@ use super::{
     Local, check,
     definition::{Definition, NODE, Progress},
     files::{self, Declared},
-    source::{Origin, Source, without_field},
+    source::{Origin, Source},
 };
 use crate::serve::{
     problem::{Problem, Result},
@@ -57,15 +57,6 @@ impl Local {
     ) -> Result<()> {
         for object in &file.services {
             let mut definition = self.validate(Source::new(Origin::File, object))?;
-            // Older agents load such a file. After an upgrade, `?passing` must not lose its instances earlier than before.
-            let warns =
-                definition.checks.iter().any(|check| check.spec.schedule.warn < check.spec.schedule.fail);
-            if warns && !file.is_strict && !self.node.rules.like_consul {
-                let problem = "field FailuresBeforeWarning: needs --like-consul, or a file in HCL";
-                tracing::warn!(file = %path.display(), %problem, "a setting is ignored");
-                definition = self
-                    .validate(Source::new(Origin::File, &without_field(object, "FailuresBeforeWarning")))?;
-            }
             match definition.refusal() {
                 Some(problem) if file.is_strict => return Err(problem),
                 Some(problem) => tracing::warn!(file = %path.display(), %problem, "a setting is ignored"),

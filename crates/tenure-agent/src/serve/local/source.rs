@@ -85,27 +85,24 @@ impl Source {
 
 /// A registration or a check as the agent keeps it. Consul's ACL tokens are secrets that it has no use for.
 pub(super) fn without_tokens(object: &Map<String, Value>) -> Box<RawValue> {
-    raw(&without_field(object, "Token"))
+    let mut value = Value::Object(object.clone());
+    remove_tokens(&mut value);
+    raw(&value)
 }
 
-/// Removes a field from a registration and from its checks.
-pub(super) fn without_field(object: &Map<String, Value>, field: &str) -> Map<String, Value> {
-    let mut object = object.clone();
-    remove_field(&mut object, field);
-    object
-}
-
-/// Metadata and headers can have an entry with the same name, which stays.
-fn remove_field(object: &mut Map<String, Value>, field: &str) {
-    object.retain(|name, _| !is_same_name(name, field));
-    for (_, value) in
-        object.iter_mut().filter(|(name, _)| is_same_name(name, "Check") || is_same_name(name, "Checks"))
-    {
-        let checks = match value {
-            Value::Array(checks) => checks.as_mut_slice(),
-            check => std::slice::from_mut(check),
-        };
-        checks.iter_mut().filter_map(Value::as_object_mut).for_each(|check| remove_field(check, field));
+/// Metadata and headers can have an entry `token`, which stays.
+fn remove_tokens(value: &mut Value) {
+    match value {
+        Value::Array(checks) => checks.iter_mut().for_each(remove_tokens),
+        Value::Object(fields) => {
+            fields.retain(|name, _| !is_same_name(name, "Token"));
+            for (name, value) in fields {
+                if is_same_name(name, "Check") || is_same_name(name, "Checks") {
+                    remove_tokens(value);
+                }
+            }
+        }
+        _ => {}
     }
 }
 

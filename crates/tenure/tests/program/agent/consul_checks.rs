@@ -58,29 +58,19 @@ fn exit_code_1_of_a_node_check_keeps_instances_and_sessions_and_one_timeout_is_c
 
 #[test]
 fn failures_before_warning_needs_no_flag() {
-    let server = Server::start();
-    let (mut check, write) = scripted(&server);
-    check["failures_before_warning"] = 2.into();
-    let agent = start(&server, &json!({"check": check}), &[]);
-    wait_for_check(&agent, "disk", "passing", "");
-    write("exit 2");
-    wait_for_check(&agent, "disk", "warning", "exit status: 2");
-}
-
-#[test]
-fn failures_before_warning_needs_the_flag_in_a_file_in_which_older_agents_ignore_it() {
-    for (flags, status, output) in
-        [(&[][..], "passing", ""), (&["--like-consul"], "warning", "exit status: 2")]
-    {
+    for is_of_node in [true, false] {
         let server = Server::start();
         let (mut check, write) = scripted(&server);
-        check["failures_before_warning"] = 1.into();
-        let agent = start(&server, &json!({"service": {"name": "web", "checks": [check]}}), flags);
-        wait_for_check(&agent, "service:web", "passing", "");
-        let runs = server.file("runs");
-        write(&format!("echo >> '{}'; exit 2", runs.display()));
-        wait_for("it has failed twice", || fs::read(&runs).is_ok_and(|lines| lines.len() > 2));
-        wait_for_check(&agent, "service:web", status, output);
+        check["failures_before_warning"] = 2.into();
+        let (id, file) = if is_of_node {
+            ("disk", json!({"check": check}))
+        } else {
+            ("service:web", json!({"service": {"name": "web", "checks": [check]}}))
+        };
+        let agent = start(&server, &file, &[]);
+        wait_for_check(&agent, id, "passing", "");
+        write("exit 2");
+        wait_for_check(&agent, id, "warning", "exit status: 2");
     }
 }
 
