@@ -26,8 +26,11 @@ use super::problem::Problem;
 /// Why a request below `/v1/` has no route.
 pub(super) fn unsupported(path: &str) -> Problem {
     let has = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
-    let ends_in_name = has(&["/v1/session/", "/v1/catalog/node/", "/v1/health/node/", "/v1/agent/force-leave/"]);
-    if ends_in_name && ["/renew/", "/destroy/", "/info/", "/node/", "/force-leave/"].iter().any(|end| path.ends_with(end)) {
+    let ends_in_name =
+        has(&["/v1/session/", "/v1/catalog/node/", "/v1/health/node/", "/v1/agent/force-leave/"]);
+    if ends_in_name
+        && ["/renew/", "/destroy/", "/info/", "/node/", "/force-leave/"].iter().any(|end| path.ends_with(end))
+    {
         return Problem::invalid("Missing session or node name");
     }
     let text = match () {

@@ -186,7 +186,7 @@ pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
-/// Turns off transparent huge pages. The allocator requests pages of 2 MiB, and the system clears a whole page on first use. On virtual
+/// Turns off transparent huge pages. They have 2 MiB, and the system clears a whole page on first use. On virtual
 /// machines, this blocked the replica's loop for up to 250 ms. Such pages also keep freed memory.
 pub fn disable_huge_pages() {
     // If it fails, the program works, but with such pauses.

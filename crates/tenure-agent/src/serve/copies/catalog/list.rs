@@ -3,6 +3,7 @@
 
 mod given;
 mod pins;
+mod responses;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +40,9 @@ pub(in crate::serve) struct List {
     /// See [`List::index_for`]. The last used index comes first.
     given: BTreeMap<Scope, Vec<u64>>,
     /// The responses that depend only on [`Scope::Members`].
-    pub(in crate::serve) responses: [Option<Bytes>; 2],
+    responses: [Option<Bytes>; 2],
+    /// The size of the cheap responses that were cached since [`List::drop_responses`].
+    cheap_response_bytes: usize,
 }
 
 /// One service.
@@ -49,7 +52,7 @@ pub(in crate::serve) struct Listing {
     index: watch::Sender<u64>,
     subscription_count: usize,
     /// The responses to the most common queries. Each change removes them.
-    pub(in crate::serve) responses: [Option<Bytes>; 4],
+    responses: [Option<Bytes>; 4],
 }
 
 impl List {
@@ -67,6 +70,7 @@ impl List {
             indexes: Indexes::new(),
             given: BTreeMap::new(),
             responses: Default::default(),
+            cheap_response_bytes: 0,
         }
     }
 
@@ -75,10 +79,6 @@ impl List {
         let mut list = List::new();
         instances.into_iter().for_each(|instance| list.apply(instance));
         list
-    }
-
-    pub(in crate::serve) fn service(&mut self, name: &str) -> Option<&mut Listing> {
-        self.services.get_mut(&name.to_ascii_lowercase())
     }
 
     pub(in crate::serve) fn of_service(&self, name: &str) -> impl Iterator<Item = &Instance> {
@@ -237,10 +237,6 @@ impl List {
         index.send_replace(index::next());
         self.given.remove(&scope);
         self.indexes.note_change(scope);
-    }
-
-    pub(super) fn drop_responses(&mut self) {
-        self.services.values_mut().for_each(|listing| listing.responses = Default::default());
     }
 
     /// Removes the instances of a service, or of all.
