@@ -1,7 +1,7 @@
 //! The agent. crates/tenure/tests/program/agent has the tests that need processes, probes or DNS.
 
-mod catalog_reads;
 mod alone;
+mod catalog_reads;
 mod checks;
 mod config;
 mod definitions;

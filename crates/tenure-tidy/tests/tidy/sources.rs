@@ -59,6 +59,11 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-agent/src/serve/saved_copy/clock.rs", "how old the saved copy is"),
     ("crates/tenure-agent/src/serve/saved_copy/restore.rs", "the same at the start"),
     ("crates/tenure-agent/src/serve/saved_copy/writer.rs", "when to write the saved copy again"),
+    (
+        "crates/tenure-agent/src/serve/copies/history/lateness.rs",
+        "how long to wait for the event of a late lease",
+    ),
+    ("crates/tenure-agent/src/serve/external.rs", "how long a write to the catalog has been repeated"),
     ("crates/tenure-agent/src/serve/http/live.rs", "how long a read took"),
     ("crates/tenure-agent/src/serve/consul_store/write.rs", "how long a write has been repeated"),
     ("crates/tenure-agent/src/serve/local.rs", "when the TTL of a check began"),

@@ -21,9 +21,9 @@ const SAVE_TIME: Duration = Duration::from_millis(1200);
 
 /// Creates the set `shop`, and the instance `db/far` of another machine. The agent serves and saves both.
 async fn fill(cluster: &TestCluster, agent: &TestAgent) -> ConfigSet {
-    cluster.admin().put(Put::new("/services/db/far", "10.0.0.9:5432")).await.unwrap();
-    let shop = ConfigSet::new(&cluster.admin(), "shop").unwrap();
-    shop.put(&Author::default(), "mode", json!("frugal")).await.unwrap();
+    cluster.admin().put(Put::new("/services/db/far", "10.0.0.9:5432")).await.expect("the cluster works");
+    let shop = ConfigSet::new(&cluster.admin(), "shop").expect("the cluster works");
+    shop.put(&Author::default(), "mode", json!("frugal")).await.expect("the cluster works");
     wait_for_ids(agent, "db", &["far"]).await;
     agent.get(SHOP).await.ok();
     sleep(SAVE_TIME).await;
@@ -44,7 +44,7 @@ async fn statuses(agent: &TestAgent) -> [u16; 2] {
 }
 
 fn copy_contains(agent: &TestAgent, text: &str) -> bool {
-    let mut files = fs::read_dir(agent.state_file("copy")).unwrap().flatten();
+    let mut files = fs::read_dir(agent.state_file("copy")).expect("it exists").flatten();
     files.any(|file| fs::read_to_string(file.path()).is_ok_and(|content| content.contains(text)))
 }
 
