@@ -198,6 +198,14 @@ groups:
           summary: "{{ with $labels.name }}The service {{ . }}{{ else }}Another service{{ end }} has lost most instances, or has no healthy one."
           remedy: docs/operations/monitoring.md#tenureservicedown
 
+      - alert: TenureNodeDown
+        expr: max by (job, name) (tenure_agent_problems{kind="node_down"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent of {{ with $labels.name }}the node {{ . }}{{ else }}another node{{ end }} has stopped or is unreachable."
+          remedy: docs/operations/monitoring.md#tenurenodedown
+
       - alert: TenureJobFailing
         expr: max by (job, name) (tenure_agent_problems{kind=~"job_.+"}) > 0
         for: 1m

@@ -413,6 +413,7 @@ tests:
       - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="mass_expiry"}', values: 0 1x19 0 0}
       - {series: 'tenure_agent_problems{job="tenure", instance="b", kind="mass_expiry"}', values: 0 1x19 0 0}
       - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="service_lost", name="shop"}', values: _ 1x19 stale}
+      - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="node_down", name="shop"}', values: _ 1x19 stale}
       - {series: 'tenure_agent_problems{job="tenure", instance="b", kind="service_lost", name="shop"}', values: _ 1x19 stale}
       - {series: 'tenure_agent_problems{job="tenure", instance="a", kind="job_failed", name="shop"}', values: _ 1x19 stale}
       - {series: 'tenure_agent_problems{job="tenure", instance="b", kind="job_failed", name="shop"}', values: _ 1x19 stale}
@@ -442,6 +443,15 @@ tests:
               summary: The service shop has lost most instances, or has no healthy one.
               remedy: docs/operations/monitoring.md#tenureservicedown
       - {alertname: TenureServiceDown, eval_time: 22m, exp_alerts: []}
+      - {alertname: TenureNodeDown, eval_time: 2m, exp_alerts: []}
+      - alertname: TenureNodeDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: tenure, name: shop}
+            exp_annotations:
+              summary: The agent of the node shop has stopped or is unreachable.
+              remedy: docs/operations/monitoring.md#tenurenodedown
+      - {alertname: TenureNodeDown, eval_time: 22m, exp_alerts: []}
       - {alertname: TenureJobFailing, eval_time: 1m, exp_alerts: []}
       - alertname: TenureJobFailing
         eval_time: 2m

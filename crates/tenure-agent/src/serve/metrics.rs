@@ -6,7 +6,7 @@ use tenure_x509::Expiry;
 use crate::reports::problems::{Area, Report};
 
 /// Only problems of these kinds have their names in a label. Other names, such as those of leases, change too often.
-const NAMED_KIND_PREFIXES: [&str; 3] = ["service_", "job_", "set_"];
+const NAMED_KIND_PREFIXES: [&str; 4] = ["service_", "node_", "job_", "set_"];
 
 /// Each agent has these series. Problems above the limits are counted without a name.
 const NAMES_PER_KIND_MAX: usize = 20;
