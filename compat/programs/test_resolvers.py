@@ -178,7 +178,10 @@ def test_thousands_of_instances_resolve(tenure, forward_to):
         run("tenure", "txn", f"--endpoints={tenure.cluster.endpoints}", stdin="\n" + "".join(puts[first : first + 125]) + "\n\n")
     wait_for("the instances", lambda: len(tenure.agent.get("/v1/catalog/service/web").json()) == 5000)
     port = forward_to(tenure.agent)
-    for name, kind, count_min in [("web.service.consul", "A", 4000), ("_web._tcp.service.consul", "SRV", 1600)]:
+    assert len(short(tenure.agent.dns_port, "web.service.consul", "+tcp")) >= 4000
+    # With the flag, no answer is marked as truncated, so resolvers keep the subset that they got over UDP.
+    a_count_min, srv_count_min = tenure.pick_by_flag(consul=(3, 3), without_flag=(4000, 1600))
+    for name, kind, count_min in [("web.service.consul", "A", a_count_min), ("_web._tcp.service.consul", "SRV", srv_count_min)]:
         answer = dig(port, name, kind)
         flags, count = re.search(r"flags: ([a-z ]*); QUERY: 1, ANSWER: (\d+)", answer).groups()
         assert "tc" not in flags and int(count) >= count_min, answer[:1000]
