@@ -95,15 +95,6 @@ api GET /api/v1/problems # after 540c66fa, shape
 api PUT /api/v1/cluster/leader '{"member":"n1"}'
 api GET /api/v1/cluster/backup '' --output backup
 server snapshot status backup -o json # shape
-spawn job tenure cron run often --every '* * * * * *' --tz UTC --host ann -- sh -c 'exit 3' # setup
-await prints 'exit code 3' cron ls often # setup
-stop job # setup, any code
-api GET /api/v1/jobs # shape
-api GET /api/v1/jobs/often # shape
-api GET /api/v1/jobs/often/timeline | jq 'map(select(tostring | contains("ann")))' # shape
-api GET /metrics | grep '^# TYPE' | sort
-api PUT /v1/agent/check/register '{"Name":"disk","TTL":"1h"}' # after e668221
-api PUT /v1/agent/check/deregister/disk # after e668221
 api PUT '/v1/agent/maintenance?enable=false' # after e668221
 api GET /v1/agent/members # after e668221
 api GET /v1/status/peers # after e668221
@@ -120,6 +111,16 @@ api GET "/v1/session/info/$holder" # after e668221
 api GET /v1/session/list # after e668221
 api GET /v1/session/node/a # after e668221
 api PUT "/v1/session/destroy/$holder" # after e668221
+# The job and the check cause a varying number of writes, so they follow the steps that show revisions.
+spawn job tenure cron run often --every '* * * * * *' --tz UTC --host ann -- sh -c 'exit 3' # setup
+await prints 'exit code 3' cron ls often # setup
+stop job # setup, any code
+api GET /api/v1/jobs # shape
+api GET /api/v1/jobs/often # shape
+api GET /api/v1/jobs/often/timeline | jq 'map(select(tostring | contains("ann")))' # shape
+api GET /metrics | grep '^# TYPE' | sort
+api PUT /v1/agent/check/register '{"Name":"disk","TTL":"1h"}' # after e668221
+api PUT /v1/agent/check/deregister/disk # after e668221
 api POST /api/v1/namespaces/shop/sessions '{"user":"alice","idle":"1h"}' # after 540c66fa
 api GET /api/v1/namespaces # after 540c66fa
 api GET '/api/v1/namespaces/shop/sessions?user=alice' # after 540c66fa
