@@ -96,15 +96,13 @@ impl<'a> CatalogRead<'a> {
             return Ok(respond(selection.render(agent, snapshot, render).await?, age));
         }
         let mut list = agent.catalog.list();
-        // The list does not know on which nodes the servers are, so it could not drop their responses.
-        let cache_slot =
-            cache_slot.filter(|_| !matches!(&scope, Scope::Service(name) if name == servers::SERVICE));
-        if let Some(body) = cache_slot.and_then(|slot| list.response(&scope, slot)) {
-            return Ok(respond(body, age));
+        if let Some(Some(body)) = cached(&mut list, &scope, cache_slot) {
+            return Ok(respond(body.clone(), age));
         }
         let body = render(&Snapshot::new(call, &list, service), &selection);
-        if let Some(slot) = cache_slot {
-            list.cache_response(&scope, slot, &body);
+        if let Some(cached) = cached(&mut list, &scope, cache_slot) {
+            // The copy has no spare capacity.
+            *cached = Some(Bytes::copy_from_slice(&body));
         }
         Ok(respond(body, age))
     }
@@ -166,4 +164,13 @@ async fn read_cluster(agent: &Context, service: Option<&str>) -> Result<List> {
         instances.extend(agent.services.list_with_checks(name.as_deref()).await?);
     }
     Ok(List::of(instances))
+}
+
+fn cached<'a>(list: &'a mut List, scope: &Scope, slot: Option<usize>) -> Option<&'a mut Option<Bytes>> {
+    match scope {
+        // The list does not know on which nodes the servers are, so it could not drop their responses.
+        Scope::Service(name) if name != servers::SERVICE => Some(&mut list.service(name)?.responses[slot?]),
+        Scope::Members => Some(&mut list.responses[slot?]),
+        _ => None,
+    }
 }

@@ -3,7 +3,6 @@
 
 mod given;
 mod pins;
-mod responses;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,9 +39,7 @@ pub(in crate::serve) struct List {
     /// See [`List::index_for`]. The last used index comes first.
     given: BTreeMap<Scope, Vec<u64>>,
     /// The responses that depend only on [`Scope::Members`].
-    responses: [Option<Bytes>; 2],
-    /// The size of the cheap responses that were cached since [`List::drop_responses`].
-    cheap_response_bytes: usize,
+    pub(in crate::serve) responses: [Option<Bytes>; 2],
 }
 
 /// One service.
@@ -52,7 +49,7 @@ pub(in crate::serve) struct Listing {
     index: watch::Sender<u64>,
     subscription_count: usize,
     /// The responses to the most common queries. Each change removes them.
-    responses: [Option<Bytes>; 4],
+    pub(in crate::serve) responses: [Option<Bytes>; 4],
 }
 
 impl List {
@@ -70,7 +67,6 @@ impl List {
             indexes: Indexes::new(),
             given: BTreeMap::new(),
             responses: Default::default(),
-            cheap_response_bytes: 0,
         }
     }
 
@@ -79,6 +75,10 @@ impl List {
         let mut list = List::new();
         instances.into_iter().for_each(|instance| list.apply(instance));
         list
+    }
+
+    pub(in crate::serve) fn service(&mut self, name: &str) -> Option<&mut Listing> {
+        self.services.get_mut(&name.to_ascii_lowercase())
     }
 
     pub(in crate::serve) fn of_service(&self, name: &str) -> impl Iterator<Item = &Instance> {
@@ -237,6 +237,10 @@ impl List {
         index.send_replace(index::next());
         self.given.remove(&scope);
         self.indexes.note_change(scope);
+    }
+
+    pub(super) fn drop_responses(&mut self) {
+        self.services.values_mut().for_each(|listing| listing.responses = Default::default());
     }
 
     /// Removes the instances of a service, or of all.
