@@ -17,6 +17,7 @@ import org.springframework.util.ClassUtils;
 /** One call of a method with {@link TenureLock}. It runs the method, and later the task that the method returns, under the lock. */
 final class LockedCall {
     private static final boolean HAS_TRANSACTIONS = isPresent(Transactions.REQUIRED_CLASS);
+    private static final boolean HAS_JDBC = HAS_TRANSACTIONS && isPresent(Isolation.REQUIRED_CLASS);
     private static final boolean HAS_HIBERNATE =
             isPresent("org.springframework.orm.jpa.EntityManagerHolder") && isPresent("org.hibernate.Session");
 
@@ -74,6 +75,9 @@ final class LockedCall {
         // This handle limits interrupts to the work, and reports a loss even if the release comes later.
         try (release; HeldLock held = lock.held().reenter()) {
             held.coverWork();
+            if (HAS_JDBC && lock.holdCount() == 1 && Isolation.keepsSnapshot()) {
+                method.warnOfOldSnapshot();
+            }
             if (HAS_HIBERNATE && method.reloadsEntities() && lock.holdCount() == 1) {
                 LoadedEntities.reload(held);
             }

@@ -44,6 +44,7 @@ final class LockedMethod {
     private final @Nullable Duration waitFor;
     private final AtomicBoolean hasWarnedOfUncoveredWork = new AtomicBoolean();
     private final AtomicBoolean hasWarnedOfSlowTask = new AtomicBoolean();
+    private final AtomicBoolean hasWarnedOfOldSnapshot = new AtomicBoolean();
 
     private LockedMethod(Method method, TenureLock annotation, Environment environment) {
         this.method = method;
@@ -181,5 +182,13 @@ final class LockedMethod {
 
     @Nullable Object resultIfSkipped() {
         return method.getReturnType() == Optional.class ? Optional.empty() : null;
+    }
+
+    void warnOfOldSnapshot() {
+        if (!hasWarnedOfOldSnapshot.getAndSet(true)) {
+            LOG.warn("@TenureLock on " + ClassUtils.getQualifiedMethodName(method) + " acquired its lock in a running transaction with "
+                    + "REPEATABLE READ or SERIALIZABLE, which can miss the previous holder's changes; "
+                    + "annotate the method that starts the transaction, or use READ COMMITTED");
+        }
     }
 }

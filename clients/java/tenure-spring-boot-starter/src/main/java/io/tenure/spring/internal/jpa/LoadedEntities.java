@@ -8,6 +8,7 @@ import java.util.Map;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
+import org.hibernate.CacheMode;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
 import org.hibernate.engine.spi.EntityEntry;
@@ -49,8 +50,16 @@ public final class LoadedEntities {
 
     private static void reloadAll(SessionImplementor session) {
         Map<EntityPersister, List<Object>> entities = reloadable(session.getPersistenceContextInternal());
-        if (!entities.isEmpty()) {
+        if (entities.isEmpty()) {
+            return;
+        }
+        // The session itself loads the targets of new associations.
+        CacheMode cacheMode = session.getCacheMode();
+        session.setCacheMode(CacheMode.IGNORE);
+        try {
             apply(session, Sessions.withTemporary(session, copies -> compareWithDatabase(new Values(session), copies, entities)));
+        } finally {
+            session.setCacheMode(cacheMode);
         }
     }
 
@@ -97,9 +106,9 @@ public final class LoadedEntities {
         PersistenceContext context = values.session().getPersistenceContextInternal();
         List<EntityMerge> merges = new ArrayList<>();
         entities.forEach((persister, group) -> {
-            // This loads the copies in batches, so that `findCopy` needs no query.
+            // This loads the copies in batches, so that `findCopy` needs no query. Hibernate 7 ignores the session's cache mode here.
             List<Object> ids = group.stream().map(context::getEntry).map(Sessions::copyId).toList();
-            copies.byMultipleIds(persister.getEntityName()).multiLoad(ids);
+            copies.byMultipleIds(persister.getEntityName()).with(CacheMode.IGNORE).multiLoad(ids);
             for (Object entity : group) {
                 Object copy = Sessions.findCopy(copies, context.getEntry(entity));
                 merges.add(new EntityMerge(values, entity, (SessionImplementor) copies, copy));

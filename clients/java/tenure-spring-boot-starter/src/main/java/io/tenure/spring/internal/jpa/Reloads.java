@@ -11,6 +11,7 @@ import java.util.WeakHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
+import org.hibernate.SessionEventListener;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.PersistenceContext;
 import org.hibernate.engine.spi.SessionImplementor;
@@ -18,6 +19,9 @@ import org.hibernate.engine.spi.SessionImplementor;
 /**
  * Skips the reload of a large Hibernate session if nobody else has held the lock since its last one. Otherwise, a loop that takes a lock
  * for each of N loaded entities would read N * N rows.
+ *
+ * <p>This is right while no row of the session is older than the recorded reload. Later queries and later transactions read newer rows.
+ * {@link StaleRowListener} discards the record after the events that can leave older ones.
  */
 final class Reloads {
     private static final Log LOG = LogFactory.getLog(Reloads.class);
@@ -25,39 +29,57 @@ final class Reloads {
     private static final int SMALL_ROW_COUNT = 64;
     private static final int WARNING_ROW_COUNT = 10_000;
     private static final int WARNING_RELOAD_COUNT = 10;
-    private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
+    private static final AtomicBoolean HAS_WARNED_OF_COST = new AtomicBoolean();
+    private static final AtomicBoolean HAS_WARNED_OF_AUTO_COMMIT = new AtomicBoolean();
     private static final Map<SessionImplementor, Reloads> BY_SESSION = Collections.synchronizedMap(new WeakHashMap<>());
 
-    private final LockHistory history = new LockHistory();
-    private boolean wasInTransaction;
+    private LockHistory history = new LockHistory();
+    /** The recorded reload read the snapshot of the open transaction. Until that ends, another reload would read the same rows. */
+    private boolean hasReadSnapshot;
     private long reloadCount;
     private long totalRowCount;
 
     private Reloads() {}
 
+    private static Reloads attachTo(SessionImplementor session) {
+        Reloads reloads = new Reloads();
+        session.addEventListeners(reloads.new StaleRowListener());
+        return reloads;
+    }
+
     static void runIfNeeded(SessionImplementor session, HeldLock held, Runnable reload) {
+        // Hibernate does not report the end of such a snapshot, so a reload from it is never recorded.
+        boolean hasImplicitSnapshot = !session.isTransactionInProgress() && Sessions.keepsSnapshot(session);
+        if (hasImplicitSnapshot && !HAS_WARNED_OF_AUTO_COMMIT.getAndSet(true)) {
+            LOG.warn("@TenureLock can miss the changes of the previous holder of " + held.name() + ", because the EntityManager's "
+                    + "connection keeps a snapshot outside transactions; enable auto-commit, disable open-in-view, or use READ COMMITTED");
+        }
         int rowCount = estimateRowCount(session.getPersistenceContextInternal());
-        if (rowCount <= SMALL_ROW_COUNT) {
+        if (rowCount <= SMALL_ROW_COUNT || hasImplicitSnapshot) {
             reload.run();
             return;
         }
-        Reloads reloads = BY_SESSION.computeIfAbsent(session, unused -> new Reloads());
-        boolean isInTransaction = session.isTransactionInProgress();
-        // With REPEATABLE READ, a reload in a transaction has read a snapshot from before its lock.
-        boolean mayHaveOldSnapshot = reloads.wasInTransaction && !isInTransaction;
-        if (mayHaveOldSnapshot || !reloads.history.confirmNoOtherHolder(held)) {
+        Reloads reloads = BY_SESSION.computeIfAbsent(session, Reloads::attachTo);
+        // If a listener discards this history during the reload, the reload must not count.
+        LockHistory history = reloads.history;
+        if (!history.confirmNoOtherHolder(held)) {
+            reloads.hasReadSnapshot = Sessions.keepsSnapshot(session);
             reload.run();
-            reloads.recordReload(held, rowCount, isInTransaction);
+            history.recordRead(held);
+            reloads.countReload(held, rowCount);
         }
     }
 
-    private void recordReload(HeldLock held, int rowCount, boolean isInTransaction) {
-        history.recordRead(held);
-        wasInTransaction = isInTransaction;
+    private void forgetReload() {
+        history = new LockHistory();
+        hasReadSnapshot = false;
+    }
+
+    private void countReload(HeldLock held, int rowCount) {
         reloadCount++;
         totalRowCount += rowCount;
-        if (reloadCount > WARNING_RELOAD_COUNT && totalRowCount > WARNING_ROW_COUNT && !HAS_WARNED.getAndSet(true)) {
-            LOG.warn("@TenureLock has reloaded " + totalRowCount + " rows for one EntityManager, because others may have held its locks, "
+        if (reloadCount > WARNING_RELOAD_COUNT && totalRowCount > WARNING_ROW_COUNT && !HAS_WARNED_OF_COST.getAndSet(true)) {
+            LOG.warn("@TenureLock has reloaded " + totalRowCount + " rows for one EntityManager, because they could be stale under locks "
                     + "such as " + held.name() + "; loop over IDs, load entities under the lock, "
                     + "and flush and clear the EntityManager after each step");
         }
@@ -79,5 +101,25 @@ final class Reloads {
             return map.size();
         }
         return collection instanceof Collection<?> elements ? elements.size() : 0;
+    }
+
+    private final class StaleRowListener implements SessionEventListener {
+        private static final long serialVersionUID = 1;
+
+        /** A snapshot can be older than the lock of the reload. A rollback undoes writes that the session may have read. */
+        @Override
+        public void transactionCompletion(boolean isCommitted) {
+            if (hasReadSnapshot || !isCommitted) {
+                forgetReload();
+            }
+        }
+
+        /** An entry of the second-level cache or the query cache can have any age. */
+        @Override
+        public void cacheGetEnd(boolean isHit) {
+            if (isHit) {
+                forgetReload();
+            }
+        }
     }
 }

@@ -1,12 +1,13 @@
 package io.tenure.spring.internal.jpa;
 
+import jakarta.persistence.CacheRetrieveMode;
+import jakarta.persistence.CacheStoreMode;
 import java.sql.Connection;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Function;
-import org.hibernate.CacheMode;
 import org.hibernate.Filter;
 import org.hibernate.FlushMode;
 import org.hibernate.Hibernate;
@@ -32,6 +33,15 @@ final class Sessions {
             }
         }
         return sessions;
+    }
+
+    /** Returns true if the session's connection is in a transaction that may not see later commits. */
+    static boolean keepsSnapshot(SessionImplementor session) {
+        if (!session.isTransactionInProgress() && !session.getJdbcCoordinator().getLogicalConnection().isPhysicallyConnected()) {
+            return false;
+        }
+        return session.doReturningWork(connection -> (session.isTransactionInProgress() || !connection.getAutoCommit())
+                && connection.getTransactionIsolation() > Connection.TRANSACTION_READ_COMMITTED);
     }
 
     /** Uses the session's connection, which sees its uncommitted writes. Waiting for a second connection could exhaust the pool. */
@@ -66,7 +76,9 @@ final class Sessions {
         SessionFactory factory = session.getFactory();
         Session copies = factory.withOptions().connection(connection).tenantIdentifier(session.getTenantIdentifierValue())
                 .autoJoinTransactions(false).flushMode(FlushMode.MANUAL).openSession();
-        copies.setCacheMode(CacheMode.IGNORE);
+        // Unlike `setCacheMode`, these also apply to `find`.
+        copies.setProperty("jakarta.persistence.cache.retrieveMode", CacheRetrieveMode.BYPASS);
+        copies.setProperty("jakarta.persistence.cache.storeMode", CacheStoreMode.BYPASS);
         Map<String, Filter> filters = session.getLoadQueryInfluencers().getEnabledFilters();
         factory.getDefinedFilterNames().forEach(copies::disableFilter);
         filters.forEach((name, original) -> {
