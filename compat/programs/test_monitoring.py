@@ -133,9 +133,9 @@ def test_the_page_lists_each_alert_and_has_its_remedy():
 
 
 def test_a_healthy_cluster_has_all_metrics_of_the_alerts_and_no_alert(monitored):
-    used = {name for rule in RULES.values() for name in re.findall(r"\b(?:tenure|etcd)_\w+", rule["expr"])}
-    assert len(used) >= len(RULES)
-    for name in sorted(used):
+    used = {alert: re.findall(r"\b(?:tenure|etcd)_\w+", rule["expr"]) for alert, rule in RULES.items()}
+    assert [alert for alert, names in used.items() if not names] == ["TenureScrapeFailing"]
+    for name in sorted(set().union(*used.values())):
         wait_for(f"the metric {name}", lambda: monitored.query(name))
     monitored.wait_for_alerts()
 
