@@ -134,9 +134,9 @@ const STALL_WAIT: Duration = Duration::from_millis(500);
 /// The services of a cluster. Use one value per process, so that all its instances share messages for renewals.
 #[derive(Clone)]
 pub struct Services {
-    pub(crate) client: Client,
-    group: LeaseGroup,
-    key_poll: KeyPoll,
+    pub(crate) client: Arc<Client>,
+    group: Arc<LeaseGroup>,
+    key_poll: Arc<KeyPoll>,
     rounds: Arc<Semaphore>,
     supervisor: Vec<OsString>,
     tls: Tls,
@@ -221,11 +221,11 @@ impl Services {
     /// Creates a handle for the services of the client's cluster.
     pub fn new(client: Client) -> Services {
         let client = client.with_write_ids();
-        let group = client.lease_group().wait_after_stall(STALL_WAIT);
-        let key_poll = KeyPoll::new(client.clone());
+        let group = Arc::new(client.lease_group().wait_after_stall(STALL_WAIT));
+        let key_poll = Arc::new(KeyPoll::new(client.clone()));
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
         Services {
-            client,
+            client: Arc::new(client),
             group,
             key_poll,
             rounds,
@@ -252,7 +252,7 @@ impl Services {
     #[must_use]
     pub fn holder_only(mut self) -> Self {
         // With one secret, the instances share messages.
-        self.client = self.client.with_lease_secret(&random_secret());
+        self.client = Arc::new(self.client.with_lease_secret(&random_secret()));
         self.protection.is_holder_only = true;
         self
     }
@@ -283,8 +283,8 @@ impl Services {
         if has_two_reports {
             return Err(CheckError::TwoReports.into());
         }
-        let start = Start::default();
-        let is_stopping = start.is_stopping.clone();
+        let is_stopping = watch::Sender::new(false);
+        let start = Start::new(is_stopping.subscribe());
         let (sender, status) = watch::channel(Status::Registering { error: None });
         let handle = self.start(prepared, start, StageSink::Library(sender));
         Ok(Registration { handle, reported, is_stopping, status })
@@ -311,15 +311,15 @@ impl Services {
     pub(crate) fn start(&self, prepared: Prepared, start: Start, stage_sink: StageSink) -> Handle {
         let Prepared { name, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
             prepared;
-        let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
+        let reports: Box<[_]> = probes.iter().map(|_| watch::Sender::new(None)).collect();
         let record = Record { address, port, tags, meta, health: Health::Critical, output: String::new() };
-        let checks =
-            Checks::start(probes, &start.outcomes, &start.kept, &reports, start.is_stopping.subscribe());
+        let checks = Checks::start(probes, &start.outcomes, &start.kept, &reports, start.is_stopping);
+        let name = Arc::new(name);
         let registrar = Box::new(Registrar {
-            client: self.client.clone(),
-            group: self.group.clone(),
-            key_poll: self.key_poll.clone(),
-            name: name.clone(),
+            client: Arc::clone(&self.client),
+            group: Arc::clone(&self.group),
+            key_poll: Arc::clone(&self.key_poll),
+            name: Arc::clone(&name),
             value: Value { checks: start.labels, ..Value::of(record) }.encode().into(),
             ttl,
             grace,
@@ -362,9 +362,8 @@ impl Services {
         states: watch::Sender<Vec<CheckState>>,
     ) -> Handle {
         let Prepared { name, probes, .. } = prepared;
-        let reports: Vec<_> = probes.iter().map(|_| watch::Sender::new(None)).collect();
-        let mut checks =
-            Checks::start(probes, &start.outcomes, &start.kept, &reports, start.is_stopping.subscribe());
+        let reports: Box<[_]> = probes.iter().map(|_| watch::Sender::new(None)).collect();
+        let mut checks = Checks::start(probes, &start.outcomes, &start.kept, &reports, start.is_stopping);
         let labels = start.labels.unwrap_or_default();
         let publish = move |checks: &Checks| {
             let verdicts = checks.verdicts.borrow();
@@ -384,7 +383,7 @@ impl Services {
                 }
             }
         });
-        Handle { name, reports, outcomes, checks: tasks, stop, task }
+        Handle { name: Arc::new(name), reports, outcomes, checks: tasks, stop, task }
     }
 
     /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.

@@ -86,8 +86,8 @@ pub(super) struct Local {
     table: Mutex<Table>,
     id_mutexes: Vec<sync::Mutex<()>>,
     hasher: RandomState,
-    /// Whether the instances are stopping, which is always false. They share this channel to save memory.
-    is_stopping: watch::Sender<bool>,
+    /// Whether the instances are stopping, which is always false. The channel is closed, so they need no memory to wait for it.
+    is_stopping: watch::Receiver<bool>,
     node_checks: watch::Sender<Vec<CheckState>>,
     /// Says when [`Local::status`] may have changed for any check.
     pub(super) check_changes: watch::Sender<()>,
@@ -122,7 +122,7 @@ impl Local {
             table: Mutex::default(),
             id_mutexes: (0..ID_MUTEX_COUNT).map(|_| sync::Mutex::default()).collect(),
             hasher: RandomState::new(),
-            is_stopping: watch::Sender::default(),
+            is_stopping: watch::channel(false).1,
             node_checks: watch::Sender::default(),
             check_changes: watch::Sender::default(),
             former: Arc::default(),
@@ -134,13 +134,10 @@ impl Local {
     fn prepare(&self, definition: &Definition, progress: &Progress) -> Result<(Prepared, Start)> {
         let (prepared, outcomes) = definition.prepare(progress, &self.node, &self.services)?;
         let start = Start {
-            lease: None,
-            is_restart: false,
             outcomes,
-            kept: Vec::new(),
-            is_stopping: self.is_stopping.clone(),
             labels: Some(definition.labels()),
             node_checks: Some(self.node_checks()),
+            ..Start::new(self.is_stopping.clone())
         };
         Ok((prepared, start))
     }

@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -84,9 +85,10 @@ pub(super) struct Updates {
 /// The list as it was reported. Its keys are `<service>/<id>`, which sort like those in the cluster.
 #[derive(Default)]
 pub(super) struct Reported {
-    instances: BTreeMap<String, Stored>,
-    by_lease: BTreeSet<(i64, String)>,
-    reasons: BTreeMap<String, String>,
+    /// The nodes of a map are often half empty, so boxes take less memory.
+    instances: BTreeMap<Arc<str>, Box<Stored>>,
+    by_lease: BTreeSet<(i64, Arc<str>)>,
+    reasons: BTreeMap<Arc<str>, String>,
     /// Whether a change of a single check counts, even if the [`Instance`] is the same.
     has_checks: bool,
     /// Only with `has_checks`.
@@ -140,15 +142,15 @@ impl Reported {
         }
         let mut names = self.update_reasons(updates.maintenance);
         for lease in updates.leases {
-            let attached = self.by_lease.range((lease, String::new())..).take_while(|(of, _)| *of == lease);
-            names.extend(attached.map(|(_, name)| name.clone()));
+            let attached = self.by_lease.range((lease, Arc::default())..).take_while(|(of, _)| *of == lease);
+            names.extend(attached.map(|(_, name)| Arc::clone(name)));
         }
         let mut touched: BTreeMap<_, _> =
-            names.into_iter().map(|name| (name.clone(), self.instances.get(&name).cloned())).collect();
+            names.into_iter().map(|name| (Arc::clone(&name), self.instances.get(&name).cloned())).collect();
 
         let CacheUpdate { written, deleted, is_complete, .. } = updates.instances;
         if is_complete {
-            touched.extend(self.instances.keys().map(|name| (name.clone(), None)));
+            touched.extend(self.instances.keys().map(|name| (Arc::clone(name), None)));
         }
         touched.extend(deleted.iter().filter_map(|key| Some((name_of(key, INSTANCES)?, None))));
         for kv in written {
@@ -156,13 +158,13 @@ impl Reported {
             let revisions = Revisions::of(&kv);
             touched.insert(
                 name,
-                Some(Stored {
+                Some(Box::new(Stored {
                     lease: kv.lease,
                     value: kv.value,
                     revisions,
                     is_late: false,
                     maintenance: None,
-                }),
+                })),
             );
         }
 
@@ -174,7 +176,7 @@ impl Reported {
 
     /// Whether the instances of a lease were reported as late. `None` if it has none.
     pub(super) fn shows_late(&self, lease: i64) -> Option<bool> {
-        let (of, name) = self.by_lease.range((lease, String::new())..).next()?;
+        let (of, name) = self.by_lease.range((lease, Arc::default())..).next()?;
         (*of == lease).then(|| self.instances[name].is_late)
     }
 
@@ -189,7 +191,7 @@ impl Reported {
     }
 
     /// Returns the names whose maintenance may have changed.
-    fn update_reasons(&mut self, update: CacheUpdate) -> Vec<String> {
+    fn update_reasons(&mut self, update: CacheUpdate) -> Vec<Arc<str>> {
         let mut names = Vec::new();
         if update.is_complete {
             names.extend(mem::take(&mut self.reasons).into_keys());
@@ -200,7 +202,7 @@ impl Reported {
         }
         for kv in update.written {
             let Some(name) = name_of(&kv.key, MAINTENANCE) else { continue };
-            self.reasons.insert(name.clone(), String::from_utf8_lossy(&kv.value).into_owned());
+            self.reasons.insert(Arc::clone(&name), String::from_utf8_lossy(&kv.value).into_owned());
             names.push(name);
         }
         names
@@ -208,12 +210,12 @@ impl Reported {
 
     fn replace(
         &mut self,
-        name: String,
-        stored: Option<Stored>,
+        name: Arc<str>,
+        stored: Option<Box<Stored>>,
         is_late: impl Fn(i64) -> bool,
     ) -> Option<Change> {
         let old = self.instances.remove(&name).map(|old| {
-            self.by_lease.remove(&(old.lease, name.clone()));
+            self.by_lease.remove(&(old.lease, Arc::clone(&name)));
             old.change(&name, self.has_checks)
         });
         let Some(mut stored) = stored else {
@@ -222,14 +224,14 @@ impl Reported {
         stored.is_late = is_late(stored.lease);
         stored.maintenance = self.reasons.get(&name).map(|reason| reason.as_str().into());
         let new = stored.change(&name, self.has_checks);
-        self.by_lease.insert((stored.lease, name.clone()));
+        self.by_lease.insert((stored.lease, Arc::clone(&name)));
         self.instances.insert(name, stored);
         (old.as_ref() != Some(&new)).then_some(new)
     }
 }
 
-fn name_of(key: &[u8], prefix: &str) -> Option<String> {
-    InstanceName::of_key(key, prefix).map(|name| name.to_string())
+fn name_of(key: &[u8], prefix: &str) -> Option<Arc<str>> {
+    InstanceName::of_key(key, prefix).map(|name| name.to_string().into())
 }
 
 #[cfg(test)]

@@ -159,10 +159,16 @@ impl Checks {
 
     /// Waits until the last verdict may be out of date.
     pub(super) async fn changed(&mut self) {
-        tokio::select! {
-            Ok(()) = self.verdicts.changed() => {}
-            Ok(()) = self.is_stopping.changed() => {}
-            else => pending().await,
+        // The box is freed at once if both channels are closed, as for an agent's instance without checks.
+        let has_changed = Box::pin(async {
+            tokio::select! {
+                Ok(()) = self.verdicts.changed() => true,
+                Ok(()) = self.is_stopping.changed() => true,
+                else => false,
+            }
+        });
+        if !has_changed.await {
+            pending().await
         }
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct KeyPoll {
 }
 
 struct Expected {
-    key: String,
+    key: Box<str>,
     mod_revision: i64,
     /// Dropping this sender wakes the waiter.
     waiter: oneshot::Sender<()>,
@@ -44,7 +44,7 @@ impl KeyPoll {
             tokio::spawn(self.clone().run());
             Vec::new()
         };
-        self.lock().get_or_insert_with(start).push(Expected { key, mod_revision, waiter });
+        self.lock().get_or_insert_with(start).push(Expected { key: key.into(), mod_revision, waiter });
         woken.map(drop)
     }
 
@@ -55,7 +55,7 @@ impl KeyPoll {
             while !rest.is_empty() {
                 let batch = rest.split_off(rest.len().saturating_sub(TXN_KEYS_MAX));
                 let all_match = batch.iter().fold(Txn::new(), |txn, expected| {
-                    txn.when(Compare::mod_revision(expected.key.clone()).equal(expected.mod_revision))
+                    txn.when(Compare::mod_revision(expected.key.to_string()).equal(expected.mod_revision))
                 });
                 if self.client.txn(all_match).await.is_ok_and(|response| response.succeeded) {
                     self.lock().get_or_insert_default().extend(batch);

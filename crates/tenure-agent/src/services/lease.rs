@@ -42,7 +42,7 @@ pub(super) enum Lease {
         has_other_terms: bool,
     },
     /// etcd has no messages that renew several leases, and does not say why a lease has ended.
-    Single { lease: KeepAlive, until: Deadline, end: Option<End> },
+    Single { lease: Box<KeepAlive>, until: Deadline, end: Option<End> },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,7 +129,9 @@ impl Lease {
     fn keep(client: &Client, group: &LeaseGroup, grant: &AnyGrant, has_other_terms: bool) -> Lease {
         match grant.details() {
             Some(granted) => Lease::Grouped { lease: group.keep(granted), is_lost: false, has_other_terms },
-            None => Lease::Single { lease: client.hold_any(grant), until: grant.deadline(), end: None },
+            None => {
+                Lease::Single { lease: Box::new(client.hold_any(grant)), until: grant.deadline(), end: None }
+            }
         }
     }
 
@@ -164,7 +166,8 @@ impl Lease {
                         Hold::Lost(Loss::Gone { .. }) => break End::of_gone(*until),
                         Hold::Lost(_) => break End::expired(),
                     }
-                    if hold.changed().await.is_err() {
+                    // Without the box, the tasks of grouped leases would reserve room for this too.
+                    if Box::pin(hold.changed()).await.is_err() {
                         break End::expired();
                     }
                 });

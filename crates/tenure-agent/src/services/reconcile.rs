@@ -29,12 +29,12 @@ use super::{
     value::Value,
 };
 
-/// The background task of a registration.
+/// The background task of a registration. A process can have many thousands, so they share what they can.
 pub(super) struct Registrar {
-    pub(super) client: Client,
-    pub(super) group: LeaseGroup,
-    pub(super) key_poll: KeyPoll,
-    pub(super) name: InstanceName,
+    pub(super) client: Arc<Client>,
+    pub(super) group: Arc<LeaseGroup>,
+    pub(super) key_poll: Arc<KeyPoll>,
+    pub(super) name: Arc<InstanceName>,
     /// The encoded [`Value`], without the health. A process can have many instances, and this takes a fraction of the memory.
     pub(super) value: Box<[u8]>,
     pub(super) ttl: Duration,
@@ -54,7 +54,7 @@ pub(super) struct Registrar {
 }
 
 /// What a registration takes over from an earlier one.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Start {
     /// If this lease still exists, the instance keeps it.
     pub(crate) lease: Option<LeaseId>,
@@ -65,11 +65,26 @@ pub(crate) struct Start {
     /// The checks that have not changed, and are still running.
     pub(crate) kept: Vec<Option<Arc<CheckTask>>>,
     /// Whether the service is stopping. Registrations that never stop can share this channel.
-    pub(crate) is_stopping: watch::Sender<bool>,
+    pub(crate) is_stopping: watch::Receiver<bool>,
     /// What the instance's value says about each check, apart from its result. `None` if it lists no checks.
     pub(crate) labels: Option<Vec<CheckState>>,
     /// The checks of the node, which count for the instance too.
     pub(crate) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
+}
+
+impl Start {
+    /// For a registration without an earlier one.
+    pub(crate) fn new(is_stopping: watch::Receiver<bool>) -> Start {
+        Start {
+            lease: None,
+            is_restart: false,
+            outcomes: Vec::new(),
+            kept: Vec::new(),
+            is_stopping,
+            labels: None,
+            node_checks: None,
+        }
+    }
 }
 
 /// Where a registration reports its stage: to a user of the library, or to the agent.

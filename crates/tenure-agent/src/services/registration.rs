@@ -1,7 +1,8 @@
 //! The handles of a registered instance: the public one, and the part that the agent uses too.
 
+use std::sync::Arc;
 #[cfg(feature = "serve")]
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
 use tenure_client::LeaseId;
 use tokio::{
@@ -83,9 +84,9 @@ impl Registration {
 
 /// Controls the task of a registration. Dropping it deregisters the instance.
 pub(crate) struct Handle {
-    pub(super) name: InstanceName,
+    pub(super) name: Arc<InstanceName>,
     /// The last report to each check.
-    pub(super) reports: Vec<watch::Sender<Option<Outcome>>>,
+    pub(super) reports: Box<[watch::Sender<Option<Outcome>>]>,
     #[cfg(feature = "serve")]
     pub(crate) outcomes: Outcomes,
     /// The checks end with the task, unless another registration has taken them over.

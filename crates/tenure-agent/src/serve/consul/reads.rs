@@ -15,7 +15,7 @@ use super::{
 use crate::{
     serve::{
         context::Context,
-        copies::catalog::{List, Scope},
+        copies::catalog::{CachedResponse, List, Scope},
         http::{
             access::Need,
             call::{Call, Response, encoded},
@@ -96,13 +96,12 @@ impl<'a> CatalogRead<'a> {
             return Ok(respond(selection.render(agent, snapshot, render).await?, age));
         }
         let mut list = agent.catalog.list();
-        if let Some(Some(body)) = cached(&mut list, &scope, cache_slot) {
-            return Ok(respond(body.clone(), age));
+        if let Some(Some(response)) = cached(&mut list, &scope, cache_slot) {
+            return Ok(respond(response.body(), age));
         }
         let body = render(&Snapshot::new(call, &list, service), &selection);
         if let Some(cached) = cached(&mut list, &scope, cache_slot) {
-            // The copy has no spare capacity.
-            *cached = Some(Bytes::copy_from_slice(&body));
+            *cached = Some(CachedResponse::new(&body));
         }
         Ok(respond(body, age))
     }
@@ -166,7 +165,11 @@ async fn read_cluster(agent: &Context, service: Option<&str>) -> Result<List> {
     Ok(List::of(instances))
 }
 
-fn cached<'a>(list: &'a mut List, scope: &Scope, slot: Option<usize>) -> Option<&'a mut Option<Bytes>> {
+fn cached<'a>(
+    list: &'a mut List,
+    scope: &Scope,
+    slot: Option<usize>,
+) -> Option<&'a mut Option<CachedResponse>> {
     match scope {
         // The list does not know on which nodes the servers are, so it could not drop their responses.
         Scope::Service(name) if name != servers::SERVICE => Some(&mut list.service(name)?.responses[slot?]),

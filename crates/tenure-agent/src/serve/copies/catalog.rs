@@ -5,6 +5,7 @@
 //! answered, the instances can come from the saved copy.
 
 mod list;
+mod response;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -18,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub(in crate::serve) use self::list::List;
+pub(in crate::serve) use self::{list::List, response::CachedResponse};
 pub(in crate::serve) use super::index::Scope;
 use super::{history::History, index::SavedIndexes};
 use crate::{

@@ -9,10 +9,10 @@ use std::{
     sync::Arc,
 };
 
-use bytes::Bytes;
 use tokio::sync::watch;
 
 use self::pins::Pin;
+use super::response::CachedResponse;
 use crate::{
     serve::{
         copies::{
@@ -39,7 +39,7 @@ pub(in crate::serve) struct List {
     /// See [`List::index_for`]. The last used index comes first.
     given: BTreeMap<Scope, Vec<u64>>,
     /// The responses that depend only on [`Scope::Members`].
-    pub(in crate::serve) responses: [Option<Bytes>; 2],
+    pub(in crate::serve) responses: [Option<CachedResponse>; 2],
 }
 
 /// One service.
@@ -49,7 +49,7 @@ pub(in crate::serve) struct Listing {
     index: watch::Sender<u64>,
     subscription_count: usize,
     /// The responses to the most common queries. Each change removes them.
-    pub(in crate::serve) responses: [Option<Bytes>; 4],
+    pub(in crate::serve) responses: [Option<CachedResponse>; 4],
 }
 
 impl List {
