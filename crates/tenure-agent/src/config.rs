@@ -42,6 +42,7 @@ pub mod files;
 mod history;
 pub mod items;
 pub(crate) mod keys;
+mod last_change;
 mod list;
 mod order;
 mod overrides;
@@ -397,8 +398,15 @@ impl ConfigSet {
     /// Removes an item, such as a password, from all versions of the history. Returns how many contained it, and the revision after that. Until
     /// the history before this revision is compacted, the server still returns the old values to requests for old revisions.
     ///
-    /// It includes [`ConfigSet::forget_overrides`]. Call that too, to learn whether the user may do so.
+    /// It combines [`ConfigSet::forget_in_versions`] and [`ConfigSet::forget_overrides`].
     pub async fn forget(&self, item: &str) -> Result<(usize, i64), ConfigError> {
+        let forgotten = self.forget_in_versions(item).await?;
+        self.forget_overrides(item).await?;
+        Ok(forgotten)
+    }
+
+    /// Like [`ConfigSet::forget`], but past overrides keep their values.
+    pub async fn forget_in_versions(&self, item: &str) -> Result<(usize, i64), ConfigError> {
         let mut count = 0;
         let mut revision = 0;
         for version in self.stored().await?.versions {
@@ -417,7 +425,6 @@ impl ConfigSet {
                 }
             }
         }
-        self.forget_overrides(item).await?;
         Ok((count, revision))
     }
 

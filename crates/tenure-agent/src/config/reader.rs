@@ -24,6 +24,7 @@ use super::{
     expiry::Expiry,
     items::{Items, get},
     keys::{overrides_key, set_key},
+    last_change::LastChange,
 };
 use crate::atomic_file;
 
@@ -50,8 +51,8 @@ pub struct Latest {
     pub revision: i64,
     /// When the set itself was last published. 0 if that is unknown, or if it does not exist.
     pub(crate) mod_revision: i64,
-    /// The last revision at which it or a set that it extends was published. With overrides, it is `revision`.
-    #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the agent needs it"))]
+    /// The last revision at which it or a set that it extends has changed. Only a mirror looks up the changes of overrides. Otherwise,
+    /// it is `revision` while there are any.
     pub(crate) changed_at: i64,
     /// Since when this may not be the latest version, and why.
     behind: Option<(SystemTime, String)>,
@@ -192,31 +193,33 @@ impl ConfigSet {
             (Err(error), _) => return Err(error),
         };
         save(copy, &latest).await;
-        Ok(self.start_following(latest, copy, false))
+        Ok(self.start_following(latest, copy, None))
     }
 
     /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items. Overrides
     /// also end while the cluster is unreachable.
     #[cfg(feature = "serve")]
     pub(crate) async fn mirror(&self) -> Result<Reader, ConfigError> {
+        let mut last_change = LastChange::default();
         let latest = match Complete::read_with_created(&self.client, vec![self.name.clone()]).await {
             Ok((complete, order, created)) => {
                 let expiry = Expiry::read(&self.client, &complete, &created).await?.map(Arc::new);
-                Latest { expiry, ..Latest::ordered(&complete, order) }
+                let changed_at = last_change.find(&self.client, &complete).await?;
+                Latest { expiry, changed_at, ..Latest::ordered(&complete, order) }
             }
             Err(ConfigError::NoSet(_)) => Latest::missing(0),
             Err(error) => return Err(error),
         };
-        Ok(self.mirror_from(latest))
+        Ok(self.start_following(latest, None, Some(last_change)))
     }
 
     /// Like [`ConfigSet::mirror`], but it starts with this version, and needs no answer.
     #[cfg(feature = "serve")]
     pub(crate) fn mirror_from(&self, latest: Latest) -> Reader {
-        self.start_following(latest, None, true)
+        self.start_following(latest, None, Some(LastChange::default()))
     }
 
-    fn start_following(&self, latest: Latest, copy: Option<&Path>, is_mirror: bool) -> Reader {
+    fn start_following(&self, latest: Latest, copy: Option<&Path>, mirror: Option<LastChange>) -> Reader {
         let (sender, receiver) = watch::channel(latest);
         let mut follower = Follower {
             set: self.clone(),
@@ -224,7 +227,7 @@ impl ConfigSet {
             watches: Vec::new(),
             copy: copy.map(Path::to_owned),
             latest: sender.clone(),
-            is_mirror,
+            mirror,
             confirmed_at: SystemTime::now(),
         };
         let task = tokio::spawn(async move {
@@ -254,8 +257,8 @@ struct Follower {
     watches: Vec<Followed>,
     copy: Option<PathBuf>,
     latest: watch::Sender<Latest>,
-    /// See [`ConfigSet::mirror`].
-    is_mirror: bool,
+    /// Only for [`ConfigSet::mirror`].
+    mirror: Option<LastChange>,
     /// The age counts from here, because a silent watch is noticed only after seconds.
     confirmed_at: SystemTime,
 }
@@ -291,7 +294,7 @@ impl Follower {
         let mut checked_at = (SystemTime::now(), Instant::now());
         let (mut complete, mut order, mut created) =
             match Complete::read_with_created(&self.set.client, self.names.clone()).await {
-                Err(ConfigError::NoSet(_)) if self.is_mirror => return self.while_missing().await,
+                Err(ConfigError::NoSet(_)) if self.mirror.is_some() => return self.while_missing().await,
                 complete => complete?,
             };
         let read_revision = complete.revision;
@@ -299,13 +302,18 @@ impl Follower {
             self.names = complete.names();
             self.watches = self.watch(read_revision + 1).await?;
         }
+        let mut changed_at = match &mut self.mirror {
+            Some(last_change) => Some(last_change.find(&self.set.client, &complete).await?),
+            None => None,
+        };
         let mut expiry = self.read_expiry(&complete, &created).await?;
         loop {
             // Other data can have the same revisions. So a check counts only once the watches have lasted until the next one.
             let (wall_time, confirmed_at) =
                 mem::replace(&mut checked_at, (SystemTime::now(), Instant::now()));
             self.confirmed_at = wall_time;
-            let latest = Latest::ordered(&complete, order.clone());
+            let mut latest = Latest::ordered(&complete, order.clone());
+            latest.changed_at = changed_at.unwrap_or(latest.changed_at);
             self.publish(Latest { confirmed_at, expiry: expiry.clone(), ..latest }).await;
             let client = self.set.client.clone();
             let check = async {
@@ -318,6 +326,7 @@ impl Follower {
                         return Ok(());
                     };
                     order = complete.order(&[stored_order(&changed.value)]);
+                    changed_at = Some(changed.mod_revision);
                     // It was taken in only because all overridden items are published.
                     created.clear();
                     expiry = self.read_expiry(&complete, &created).await?;
@@ -342,7 +351,7 @@ impl Follower {
         complete: &Complete,
         created: &Created,
     ) -> Result<Option<Arc<Expiry>>, ConfigError> {
-        if !self.is_mirror {
+        if self.mirror.is_none() {
             return Ok(None);
         }
         Ok(Expiry::read(&self.set.client, complete, created).await?.map(Arc::new))
@@ -365,9 +374,12 @@ impl Follower {
     /// Saves a new version before the program sees it, so that the program never restarts with an older one.
     async fn publish(&self, latest: Latest) {
         let old = self.latest.borrow().clone();
+        // A missing set is read at each check, and only the first of these reads is news.
+        let is_still_missing = old.revision != 0 && old.mod_revision == 0 && latest.mod_revision == 0;
+        let is_other_read = (old.revision, old.mod_revision) != (latest.revision, latest.mod_revision);
         let is_new = old.behind.is_some()
             || !old.has_same_content(&latest)
-            || self.is_mirror && old.mod_revision != latest.mod_revision;
+            || self.mirror.is_some() && is_other_read && !is_still_missing;
         if is_new {
             save(self.copy.as_deref(), &latest).await;
         }

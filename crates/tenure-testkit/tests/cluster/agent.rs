@@ -21,6 +21,7 @@ mod separate_checks;
 mod services;
 mod session_namespaces;
 mod sessions;
+mod set_indexes;
 mod tokens;
 
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! `/v1/kv/`: writes and deletions. `read` has the queries, and `sets` the configuration sets that appear among the keys.
 
 mod read;
+mod set_query;
 pub(super) mod sets;
 
 use std::time::Duration;

@@ -16,6 +16,10 @@ pub(in crate::serve) use self::saved::SavedIndexes;
 /// Shared indexes exceed the Unix time in milliseconds, which an agent uses until it has read the history. Older agents always use it.
 const SHARED_MIN: u64 = 10_000_000_000_000;
 
+/// It is added to the sum once the agent has seen a node. The sum of an agent that may not read nodes is lower. Without this distance, a
+/// later change could raise it to exactly an index that another agent has given, and a client with that index would miss the change.
+const NODES_OFFSET: u64 = 100_000_000_000;
+
 /// Clients in JavaScript cannot read higher numbers.
 const INDEX_MAX: u64 = 1 << 53;
 
@@ -141,8 +145,10 @@ impl Indexes {
         // All sources but one have revisions.
         let revisions =
             (SOURCE_COUNT as u64 - 1) * (self.revision_floor % RESTORED_REVISION_MIN + LEAD_REVISIONS_MAX);
-        sum <= revisions + self.term(&self.everything, Source::Lateness)
-            || sum.abs_diff(unix_ms()) <= revisions + LEAD_MS_MAX
+        [0, NODES_OFFSET].into_iter().filter_map(|offset| sum.checked_sub(offset)).any(|sum| {
+            sum <= revisions + self.term(&self.everything, Source::Lateness)
+                || sum.abs_diff(unix_ms()) <= revisions + LEAD_MS_MAX
+        })
     }
 
     pub(super) fn to_save(&self) -> SavedIndexes {
@@ -180,7 +186,8 @@ impl Indexes {
             return self.first_local;
         }
         let own: u64 = sources.iter().map(|source| self.term(entry, *source)).sum();
-        SHARED_MIN + 2 * (own + self.term(&self.everything, Source::Nodes))
+        let offset = if self.everything.positions[Source::Nodes as usize] == 0 { 0 } else { NODES_OFFSET };
+        SHARED_MIN + 2 * (own + offset + self.term(&self.everything, Source::Nodes))
     }
 
     fn term(&self, entry: &Entry, source: Source) -> u64 {

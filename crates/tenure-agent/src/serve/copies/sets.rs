@@ -46,8 +46,7 @@ pub(in crate::serve) struct Sets {
 
 pub(in crate::serve) struct Followed {
     pub(in crate::serve) latest: watch::Receiver<Latest>,
-    /// The index for blocking queries: a revision since which the items are unchanged. It changes after the items in `latest`, so read
-    /// it first.
+    /// The first index that the current items had. It changes after the items in `latest`, so read it first.
     pub(in crate::serve) index: watch::Receiver<i64>,
     /// Whether the agent has found ordinary keys of Consul's KV store under the name of the set.
     pub(in crate::serve) has_keys: AtomicBool,
@@ -123,6 +122,12 @@ impl Sets {
         };
         self.offered().remove(name);
         let (index, reader) = match (read, saved) {
+            // Its clients can keep their index, even if the last change was compacted meanwhile.
+            (Ok(reader), Some(saved))
+                if saved.latest.has_same_content(&reader.latest()) && exists(&saved.latest) =>
+            {
+                (saved.index.min(reader.latest().changed_at), reader)
+            }
             (Ok(reader), _) => (reader.latest().changed_at, reader),
             (Err(problem), Some(Snapshot { mut latest, index, .. })) if problem.is_unavailable() => {
                 (index + i64::from(latest.end_overrides()), set.mirror_from(latest))
@@ -214,7 +219,7 @@ impl Followed {
                 reader.changed().await;
                 let new = reader.latest();
                 if !new.has_same_content(&old) || exists(&new) != exists(&old) {
-                    let index = next_index(*sender.borrow(), &new);
+                    let index = next_index(shared_index(*sender.borrow(), &old), &new);
                     sender.send_replace(index);
                     any.send_modify(|any| *any = index.max(*any));
                 }
@@ -224,14 +229,24 @@ impl Followed {
         Followed { latest, index, has_keys: AtomicBool::new(has_keys), _task: task }
     }
 
+    /// The index that all agents have. It also grows with a change that leaves the items as they are.
+    pub(in crate::serve) fn shared_index(&self) -> i64 {
+        let first = *self.index.borrow();
+        shared_index(first, &self.latest.borrow())
+    }
+
     fn snapshot(&self) -> Snapshot {
-        let index = *self.index.borrow();
+        let index = self.shared_index();
         Snapshot {
             index,
             latest: self.latest.borrow().clone(),
             has_keys: self.has_keys.load(Ordering::Relaxed),
         }
     }
+}
+
+fn shared_index(first: i64, latest: &Latest) -> i64 {
+    if exists(latest) { first.max(latest.changed_at) } else { first }
 }
 
 /// The index after a change of the items.
@@ -242,7 +257,7 @@ fn next_index(old: i64, new: &Latest) -> i64 {
         // The agent has ended an override by itself, now or before.
         old + 1
     } else {
-        // The end of an override leaves no revision in the set.
+        // The timeline lacks the end of an override, or the data was replaced.
         new.revision
     }
 }

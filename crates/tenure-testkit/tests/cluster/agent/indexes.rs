@@ -288,6 +288,28 @@ fn a_user_with_one_service_has_the_same_index_while_there_are_no_nodes() {
 }
 
 #[test]
+fn a_client_misses_no_change_at_an_agent_that_may_not_read_nodes() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let ann = cluster.add_user("ann", services::key_ranges(Some("web")).unwrap()).await;
+        let limited = cluster.agent_as("a", ann, |_| {}).await;
+        let full = cluster.agent_as("b", Login::password("root", "root"), |_| {}).await;
+        indexes(&full).await;
+        let root = cluster.user("root");
+        root.put(Put::new("/services/web/1", "a:1")).await.unwrap();
+        sleep(SECOND).await;
+        let seen = full.get(WEB).await.index();
+        for port in 2..20 {
+            root.put(Put::new("/services/web/1", format!("a:{port}"))).await.unwrap();
+            sleep(SECOND).await;
+            let asked_at = Instant::now();
+            assert_ne!(limited.get(&format!("{WEB}&index={seen}&wait=20s")).await.index(), seen);
+            assert!((2..9).contains(&asked_at.elapsed().as_secs()), "{:?}", asked_at.elapsed());
+        }
+    });
+}
+
+#[test]
 fn agents_agree_after_one_has_seen_a_member_fail() {
     simulate(async || {
         let cluster = TestCluster::start(3).await;

@@ -16,6 +16,7 @@ use tenure_client::{Get, KeyRange};
 
 use super::{
     Pair, encode_without_blocking, key,
+    set_query::SetQuery,
     sets::{self, PREFIX, Shown},
     with_revision,
 };
@@ -109,16 +110,8 @@ impl Query<'_> {
                 answer => return answer.map_err(retryable),
             }
         }
-        let mut any = self.agent.sets.any.subscribe();
-        let mut own = followed.index.clone();
-        own.mark_unchanged();
-        let copy = Shown::copy(self.agent, name, followed);
-        if self.read.revision() == Some(copy.index) {
-            // Spring waits for one of its sets at a time.
-            let changes = if self.selection.is_list() { &mut any } else { &mut own };
-            self.read.until(self.agent, changes.changed()).await?;
-        }
-        let mut shown = Shown::copy(self.agent, name, followed);
+        let query = SetQuery { agent: self.agent, name, followed };
+        let mut shown = query.answer(&self.read, self.selection.is_list()).await?;
         if self.read.is_consistent {
             shown = Shown::read(self.agent, name, Some(shown)).await?;
         }
@@ -172,7 +165,7 @@ impl Query<'_> {
         if is_for_spring && self.sees_keys {
             ranges.push(keys::tree(PREFIX));
         }
-        let copy_is_newer = || copies.iter().any(|copy| *copy.index.borrow() > seen);
+        let copy_is_newer = || copies.iter().any(|copy| copy.shared_index() > seen);
         if copy_is_newer() || is_for_spring && *any.borrow() > seen {
             return Ok(true);
         }

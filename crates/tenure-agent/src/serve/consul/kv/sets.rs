@@ -71,7 +71,7 @@ pub(in crate::serve::consul) async fn protect(agent: &Context, operations: &[Ope
 impl Shown {
     /// A missing set has the index of all sets. Spring then stops waiting for it once any has changed.
     pub(super) fn copy(agent: &Context, name: &str, followed: &Followed) -> Shown {
-        let index = *followed.index.borrow();
+        let index = followed.shared_index();
         let latest = followed.latest.borrow();
         let index = if exists(&latest) { index } else { *agent.sets.any.borrow() };
         Shown {
@@ -94,9 +94,13 @@ impl Shown {
                 (items, order, true, changed_at)
             }
         };
-        let same = copy.filter(|copy| (copy.exists, &copy.items, &copy.order) == (exists, &items, &order));
-        let index = same.map_or(index, |copy| copy.index);
-        Ok(Shown { name: name.to_owned(), items, order, exists, index, age: Duration::ZERO })
+        let read = Shown { name: name.to_owned(), items, order, exists, index, age: Duration::ZERO };
+        let same = copy.filter(|copy| copy.has_same_content(&read));
+        Ok(Shown { index: same.map_or(index, |copy| copy.index), ..read })
+    }
+
+    pub(super) fn has_same_content(&self, other: &Shown) -> bool {
+        (self.exists, &self.items, &self.order) == (other.exists, &other.items, &other.order)
     }
 
     /// In the order of their keys. But if the set keeps its order, a list with values has that.

@@ -26,6 +26,12 @@ const FIRST_PAUSE: Duration = Duration::from_millis(15);
 /// An event waits this long for the copy. The timeline may lack the event that reversed it.
 const HOLD_MAX: Duration = Duration::from_secs(30);
 
+const KINDS: [&str; 2] = ["late", "recovered"];
+
+/// A search for the newest event passes all events of other kinds. With these frequent ones, it ends early.
+const OTHER_KINDS: [&str; 5] =
+    ["override_set", "override_ended", "job_failed", "lock_broken", "leader_changed"];
+
 pub(super) struct Lateness {
     state: watch::Sender<State>,
     must_read: Arc<Notify>,
@@ -144,13 +150,15 @@ async fn read(
     is_poll: bool,
     state: &watch::Sender<State>,
 ) -> Result<(), ClientError> {
-    let kinds = vec!["late".to_owned(), "recovered".to_owned()];
+    let kinds = KINDS.map(str::to_owned).into();
     let newest = ListEventsRequest { kinds, ungrouped: true, limit: 1, ..ListEventsRequest::default() };
     let mut has_more = true;
     if is_poll {
         // Only a request without a position reports all gaps.
-        let head = client.list_events(newest.clone()).await?;
-        let lost = head.gaps.iter().filter(|gap| matches!(&*gap.cause, "dropped" | "restored"));
+        let kinds = KINDS.into_iter().chain(OTHER_KINDS).map(str::to_owned).collect();
+        let head = client.list_events(ListEventsRequest { kinds, ..newest.clone() }).await?;
+        let gaps = head.gaps.iter().filter(|gap| gap.kinds.iter().any(|kind| KINDS.contains(&kind.as_str())));
+        let lost = gaps.filter(|gap| matches!(&*gap.cause, "dropped" | "restored"));
         let floor = lost.map(|gap| gap.until_unix_ms.cast_unsigned()).max().unwrap_or(0);
         state.send_modify(|state| state.floor = floor);
         has_more = !head.entries.is_empty() && head.position != *after;
