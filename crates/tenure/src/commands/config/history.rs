@@ -70,12 +70,10 @@ async fn forget(client: &Client, set: &ConfigSet, item: String, out: &mut Out) -
         print::warn("past overrides keep their values, because this user may not write the set's overrides");
     }
     let erased_count = value_count.saturating_sub(override_value_count(client, set).await?);
-    let (count, revision) = set.forget(&item).await?;
-    if count == 0 && erased_count == 0 {
-        return Err(ConfigError::NoItem { set: format!("the history of {}", set.name()), item }.into());
-    }
+    let (count, revision) = set.forget_in_versions(&item).await?;
     let revision = revision.max(erased_at.unwrap_or(0));
     match out.format() {
+        _ if count == 0 => {}
         Format::Table => out.line(&format!("removed {item} from {count} versions"))?,
         Format::Name => out.line(&item)?,
         Format::Json | Format::Yaml => out.document(&view::Forgotten::new(&item, count, revision))?,
@@ -83,9 +81,14 @@ async fn forget(client: &Client, set: &ConfigSet, item: String, out: &mut Out) -
     if erased_count > 0 {
         print::note(&format!("erased the values of {erased_count} past overrides"));
     }
-    print::note(&format!(
-        "requests for old revisions still return it until you run `tenure compact {revision}`, and backups keep it"
-    ));
+    if count > 0 || erased_count > 0 {
+        print::note(&format!(
+            "requests for old revisions still return it until you run `tenure compact {revision}`, and backups keep it"
+        ));
+    }
+    if count == 0 {
+        return Err(ConfigError::NoItem { set: format!("the history of {}", set.name()), item }.into());
+    }
     Ok(())
 }
 

@@ -131,7 +131,8 @@ fn a_forgotten_override_stays_erased_after_a_restart() {
     let mut server = Server::start();
     config(&server, "set shop password hunter --for 1h --create");
     config(&server, "rm shop password --override");
-    assert!(config(&server, "history shop --forget password").1.contains("values of 1 past"));
+    let (code, said) = server.fails(&["config", "history", "shop", "--forget=password"]);
+    assert!(code == 3 && said.contains("values of 1 past") && said.contains("tenure compact"), "{said}");
     server.restart();
     let table = config(&server, "history shop --overrides --show-secrets").0;
     assert!(table.contains("ended early") && !table.contains("hunter"), "{table}");
