@@ -147,5 +147,6 @@ def test_a_slow_filter_does_not_block_the_agent(tenure):
         connection.sendall(f"GET /v1/health/service/web?filter={slow} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
         for _ in range(3):
             assert "web" in read(agent, "catalog/services")
+            assert "web" in read(agent, "catalog/services?filter=ServiceID==7")
         assert not select.select([connection], [], [], 0)[0], "the filter should still run"
     assert ids(agent, "filter=Service.ID==7") == "7"

@@ -183,3 +183,19 @@ def test_it_reads_configuration_and_blocks_on_it(registry, client):
         blocked = pool.submit(client.kv.get, "config/shop/log.level", index=index, wait="5m")
         registry.configure("shop", "log.level", "debug")
         assert blocked.result(DEADLINE_SECONDS)[1]["Value"] == b"debug"
+
+
+def test_it_writes_to_the_catalog(registry, client):
+    service = {"Service": "web", "ID": "web-1", "Tags": ["v1"], "Port": 80}
+    check = {"Node": "partner", "CheckID": "ping", "Name": "Ping", "ServiceID": "web-1"}
+    assert client.catalog.register("partner", "127.0.0.2", service, check | {"Status": "passing"}, dc="dc1", node_meta={"a": "b"})
+    assert not client.catalog.node("partner")[1]["Node"]["Meta"], "the client sends it as a parameter, which is ignored"
+    assert ids(client, passing=True) == ["web-1"]
+
+    assert client.catalog.register("partner", "127.0.0.2", check=check | {"Status": "unknown"})
+    assert (ids(client, passing=True), status(client)) == ([], [registry.pick(consul="unknown", tenure="warning")])
+
+    assert client.catalog.deregister("partner", check_id="ping")
+    assert ids(client, passing=True) == ["web-1"]
+    assert client.catalog.deregister("partner")
+    assert ids(client) == []

@@ -26,6 +26,7 @@ pub(super) use self::{
     plan::{Operation, Refusal, Verb},
     read::{Found, Selection},
     session::{Behavior, Listed, ServiceCheck, Session, SessionId, Terms},
+    write::Prepared,
 };
 
 pub(super) struct Store {

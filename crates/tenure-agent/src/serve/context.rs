@@ -45,6 +45,9 @@ const PARSED_BYTES_MAX: usize = 112 << 20;
 const PARSED_BYTES_FREE: usize = 32 << 10;
 const PARSE_WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// A few slow filters leave a thread for the others. The limit bounds their memory.
+const FILTER_THREADS_MAX: usize = 4;
+
 /// The list of members waits this long for one that hangs.
 const STATUS_TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -62,7 +65,7 @@ pub(super) struct Context {
     pub(super) client_sampler: Sampler,
     pub(super) lock_starts: Starts,
     pub(super) search_mutex: tokio::sync::Mutex<()>,
-    pub(super) filter_mutex: tokio::sync::Mutex<()>,
+    pub(super) filter_threads: Arc<Semaphore>,
     pub(super) settings: Settings,
     pub(super) tokens: Tokens,
     /// For HTTPS.
@@ -133,7 +136,7 @@ impl Context {
             compute_mutex: Arc::default(),
             lock_starts: Starts::default(),
             search_mutex: tokio::sync::Mutex::default(),
-            filter_mutex: tokio::sync::Mutex::default(),
+            filter_threads: Arc::new(Semaphore::new(FILTER_THREADS_MAX)),
             servers: Arc::default(),
             member_connections,
             client_sampler: Sampler::new(&client.with_request_timeout(STATUS_TIME_MAX), CLIENTS_WINDOW),

@@ -13,12 +13,13 @@ use hyper::StatusCode;
 use tenure_client::Get;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-pub(super) use self::request::{Deregistration, Registration, WrittenCheck};
+pub(super) use self::request::{CatalogOperation, Deregistration, Registration};
 use self::{
     draft::{Draft, Owner, Written},
     request::Part,
 };
 use super::{
+    consul_store::{Entry, Operation, Refusal},
     context::Context,
     copies::catalog::VISIBLE_WAIT_MAX,
     instance::{self, CheckedInstance},
@@ -36,11 +37,18 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy)]
 enum Edit<'a> {
     Register(&'a Registration),
-    /// If there is a revision, the check must be unchanged since then.
-    SetCheck(&'a WrittenCheck, Option<i64>),
+    Apply(&'a CatalogOperation, Option<&'a Operation>),
     Remove(&'a Part),
     /// Removes the node if it still has this ID.
     RemoveRenamed(&'a str),
+}
+
+enum Outcome {
+    /// With the results of the operation on a key.
+    Written(Written, Vec<Entry>),
+    KeyRefused(Refusal),
+    /// The node belongs to an agent that has failed.
+    AgentFailed,
 }
 
 pub(super) async fn register(agent: &Context, registration: &Registration) -> Result<()> {
@@ -57,7 +65,9 @@ pub(super) async fn register(agent: &Context, registration: &Registration) -> Re
     if let Some(other) = renamed.filter(|other| !other.is_external) {
         return Err(Problem::conflict(format!("field ID: it belongs to the agent {:?}", other.name)));
     }
-    let written = write(agent, name, Edit::Register(registration)).await?.ok_or_else(|| has_failed(name))?;
+    let Outcome::Written(written, _) = write(agent, name, Edit::Register(registration)).await? else {
+        return Err(has_failed(name));
+    };
     // As in Consul, a node loses its instances with its old name.
     if let Some(old) = renamed.filter(|_| written.node_id == *id) {
         write(agent, &old.name, Edit::RemoveRenamed(id)).await?;
@@ -65,10 +75,17 @@ pub(super) async fn register(agent: &Context, registration: &Registration) -> Re
     Ok(())
 }
 
-/// Returns a revision at which the check was as requested.
-pub(super) async fn set_check(agent: &Context, check: &WrittenCheck, since: Option<i64>) -> Result<i64> {
-    let written = write(agent, &check.node, Edit::SetCheck(check, since)).await?;
-    Ok(written.ok_or_else(|| has_failed(&check.node))?.revision)
+/// Applies both operations or neither. Returns a revision at which the node was as requested, and the results for the key.
+pub(super) async fn apply(
+    agent: &Context,
+    operation: &CatalogOperation,
+    on_key: Option<&Operation>,
+) -> Result<Result<(i64, Vec<Entry>), Refusal>> {
+    match write(agent, operation.node(), Edit::Apply(operation, on_key)).await? {
+        Outcome::Written(written, entries) => Ok(Ok((written.revision, entries))),
+        Outcome::KeyRefused(refusal) => Ok(Err(refusal)),
+        Outcome::AgentFailed => Err(has_failed(operation.node())),
+    }
 }
 
 /// As in Consul, it is no error if there is nothing to remove.
@@ -76,7 +93,7 @@ pub(super) async fn deregister(
     agent: &Context,
     Deregistration { node, part }: &Deregistration,
 ) -> Result<()> {
-    if write(agent, node, Edit::Remove(part)).await?.is_some() {
+    if let Outcome::Written(..) = write(agent, node, Edit::Remove(part)).await? {
         return Ok(());
     }
     let mut removed = instances_on(agent, node).await?;
@@ -103,12 +120,18 @@ pub(super) async fn deregister(
     Ok(())
 }
 
-/// `None` if the node belongs to an agent that has failed. Then nothing is written.
-async fn write(agent: &Context, node: &str, edit: Edit<'_>) -> Result<Option<Written>> {
+async fn write(agent: &Context, node: &str, edit: Edit<'_>) -> Result<Outcome> {
     let busy = || Problem::unavailable("other writes to this node take too long; nothing was written");
     let deadline = Instant::now() + CONTENTION_TIME_MAX;
     let guard = timeout_at(deadline, agent.node_mutex(node).lock()).await.map_err(|_| busy())?;
     while Instant::now() < deadline {
+        let on_key = match edit {
+            Edit::Apply(_, Some(operation)) => match agent.consul_store.prepare(operation).await? {
+                Ok(prepared) => Some(prepared),
+                Err(refusal) => return Ok(Outcome::KeyRefused(refusal)),
+            },
+            _ => None,
+        };
         let mut draft = Draft::read(agent.client.with_write_ids(), node).await?;
         let owner = match draft.owner {
             Owner::Nobody | Owner::FailedAgent => draft.owner.max(unlisted_owner(agent, node).await?),
@@ -122,17 +145,21 @@ async fn write(agent: &Context, node: &str, edit: Edit<'_>) -> Result<Option<Wri
             // An external instance stays if an agent takes the name of its node.
             (_, Edit::Remove(part)) if is_external => draft.remove(part).await?,
             (Owner::LiveAgent, _) => return Err(is_alive(node)),
-            (Owner::FailedAgent, _) => return Ok(None),
+            (Owner::FailedAgent, _) => return Ok(Outcome::AgentFailed),
             (_, Edit::Register(registration)) => draft.register(registration).await?,
-            (_, Edit::SetCheck(check, since)) => draft.set_check(check, since).await?,
+            (_, Edit::Apply(operation, _)) => match operation {
+                CatalogOperation::SetCheck(check, since) => draft.set_check(check, *since).await?,
+                CatalogOperation::RemoveNode(_, since) => draft.remove_node(*since).await?,
+            },
             (_, Edit::Remove(part)) => draft.remove(part).await?,
             (_, Edit::RemoveRenamed(id)) if draft.node_id() == id => draft.remove(&Part::Node).await?,
             (_, Edit::RemoveRenamed(_)) => {}
         }
-        if let Some(written) = draft.commit().await? {
+        if let Some(written) = draft.commit(on_key.as_ref()).await? {
             drop(guard);
             let _ = timeout(VISIBLE_WAIT_MAX, until_visible(agent, &written)).await;
-            return Ok(Some(written));
+            let entries = on_key.map(|prepared| agent.consul_store.results(&prepared, written.revision));
+            return Ok(Outcome::Written(written, entries.unwrap_or_default()));
         }
         sleep(RETRY_PAUSE_MAX.mul_f64(rand::random())).await;
     }

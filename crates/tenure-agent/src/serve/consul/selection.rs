@@ -3,14 +3,17 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use bytes::Bytes;
 use serde::{Serialize, Serializer};
 use serde_json::json;
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{sync::oneshot, task::spawn_blocking, time::timeout};
 
 use super::{
     filter::{Filter, shape::Shape},
@@ -25,7 +28,7 @@ use crate::serve::{
     problem::{Problem, Result},
 };
 
-/// Other filters wait while one runs.
+/// How long a filter may occupy one of the few threads.
 const FILTER_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Selection {
@@ -101,12 +104,13 @@ impl Selection {
         if self.filter.is_none() {
             return Ok(render(&data(), &self));
         }
-        let _running = agent.filter_mutex.lock().await;
+        let thread = Arc::clone(&agent.filter_threads).acquire_owned().await.expect("it is never closed");
         let (request, _waiting) = oneshot::channel();
         self.request = Some(request);
         let data = data();
         let work = move || {
             let body = render(&data, &self);
+            drop(thread);
             if self.is_too_costly.load(Ordering::Relaxed) {
                 return Err(invalid_parameter(
                     "filter",
@@ -115,8 +119,9 @@ impl Selection {
             }
             Ok(body)
         };
-        timeout(FILTER_TIME_MAX, agent.compute(work)).await.map_err(|_| {
+        let done = timeout(FILTER_TIME_MAX, spawn_blocking(work)).await.map_err(|_| {
             Problem::too_many(format!("the filter took longer than {FILTER_TIME_MAX:?}; use a simpler one"))
-        })??
+        })?;
+        done.map_err(Problem::unavailable)?
     }
 }

@@ -1,4 +1,5 @@
-//! `/v1/txn`: several operations on keys, which take effect together or not at all.
+//! `/v1/txn`: several operations on keys, which take effect together or not at all. It also has the few operations on the catalog that
+//! consul-esm sends.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +9,17 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    external::update_check,
     kv::{BODY_BYTES_MAX, Pair, check_key, encode_without_blocking, sets, too_large},
     query::{check_parameters, check_tenancy, retryable},
 };
 use crate::serve::{
     consul_store::{Entry, Operation, Refusal, Verb},
-    fields::Fields,
-    http::call::{Builder, Call, Response, encode, json},
+    external::{self, CatalogOperation},
+    fields::{Fields, is_empty, is_same_name},
+    http::{
+        access::Need,
+        call::{Builder, Call, Response, encode, json},
+    },
     problem::{Problem, Result},
 };
 
@@ -52,20 +56,13 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
     let objects: Option<Vec<Map<String, Value>>> =
         serde_json::from_str(&tenure_text::decode(&body).map_err(unreadable)?)
             .map_err(|error| unreadable(error.to_string()))?;
-    let objects = objects.unwrap_or_default();
+    let mut objects = objects.unwrap_or_default();
     if objects.len() > OPERATIONS_MAX {
         let text = format!("Transaction contains too many operations ({} > {OPERATIONS_MAX})", objects.len());
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
-    if let [only] = &objects[..]
-        && Fields::new(only.clone()).is_set("Check")
-    {
-        return match update_check(&call, Fields::new(only.clone())).await {
-            Ok(check) => Ok(json(&json!({"Results": [{"Check": check}], "Errors": null}))),
-            Err(problem) if problem.status == StatusCode::CONFLICT => Ok(failed([(0, problem.message)])),
-            Err(problem) => Err(retryable(problem)),
-        };
-    }
+    let is_short = objects.len() <= 2;
+    let on_catalog = objects.pop_if(|last| is_short && is_on_catalog(last));
     let mut operations = Vec::new();
     let mut mistakes = Vec::new();
     for (place, object) in objects.into_iter().enumerate() {
@@ -78,6 +75,9 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
         return Ok(failed(mistakes));
     }
     sets::protect(&call.agent, &operations).await.map_err(retryable)?;
+    if let Some(object) = on_catalog {
+        return run_on_catalog(&call, object, operations.first()).await;
+    }
     Ok(match call.agent.consul_store.apply(&operations).await.map_err(retryable)? {
         Ok(entries) => {
             let results = |entries: &[Entry]| {
@@ -92,13 +92,48 @@ pub(in crate::serve) async fn run(mut call: Call) -> Result<Response> {
     })
 }
 
+fn is_on_catalog(operation: &Map<String, Value>) -> bool {
+    operation.iter().any(|(name, value)| {
+        !is_empty(value) && ["Check", "Node"].iter().any(|kind| is_same_name(name, kind))
+    })
+}
+
+async fn run_on_catalog(
+    call: &Call,
+    object: Map<String, Value>,
+    on_key: Option<&Operation>,
+) -> Result<Response> {
+    let (operation, check) = CatalogOperation::read(Fields::new(object))?;
+    call.caller.require(Need::App)?;
+    if on_key.is_some_and(|one| !matches!(one.verb, Verb::Set | Verb::Cas | Verb::Delete | Verb::DeleteCas)) {
+        return Err(Problem::invalid(
+            "before a Check or a Node, a key can only have set, cas, delete or delete-cas",
+        ));
+    }
+    let (revision, entries) = match external::apply(&call.agent, &operation, on_key).await {
+        Ok(Ok(applied)) => applied,
+        Ok(Err(Refusal::Unmet(why) | Refusal::Session(why))) => return Ok(failed([(0, why)])),
+        Err(problem) if problem.status == StatusCode::CONFLICT => {
+            return Ok(failed([(usize::from(on_key.is_some()), problem.message)]));
+        }
+        Err(problem) => return Err(retryable(problem)),
+    };
+    let mut results: Vec<_> = entries.iter().map(|entry| json!({"KV": Pair::from(entry)})).collect();
+    if let Some(mut check) = check {
+        check.retain(|name, _| !is_same_name(name, "ModifyIndex"));
+        check.insert("ModifyIndex".to_owned(), revision.into());
+        results.push(json!({"Check": check}));
+    }
+    Ok(json(&json!({"Results": results, "Errors": null})))
+}
+
 /// The inner error is one that Consul reports as a failed operation.
 fn operation(object: Map<String, Value>) -> Result<Result<Operation, String>> {
     let mut outer = Fields::new(object);
     if let Some(name) = ["Node", "Service", "Check", "Session"].into_iter().find(|name| outer.is_set(name)) {
         return Err(outer.invalid(
             name,
-            "is not supported; a transaction can only have operations on keys, or one on a check",
+            "is not supported; a transaction can only have operations on keys, or one on a check or a node after at most one on a key",
         ));
     }
     let kv = outer.required("KV")?;

@@ -20,7 +20,7 @@ use super::{
     delays::Delay,
     entry::{Entry, Meta},
     keys::{self, HOLDER, META, SESSIONS},
-    plan::{Failure, Operation, Plan, Snapshot, Verb, decode},
+    plan::{Failure, Operation, Plan, Refusal, Snapshot, Verb, decode},
     session::SessionId,
 };
 use crate::serve::problem::{Problem, Result};
@@ -31,7 +31,37 @@ const CONTENTION_TIME_MAX: Duration = Duration::from_secs(10);
 /// A batch of such operations fits into a request, although each can have its value twice.
 const BATCHED_BYTES_MAX: usize = 4096;
 
+/// An operation that the caller sends as part of its own transaction.
+pub(in crate::serve) struct Prepared<'a> {
+    operations: &'a [Operation],
+    snapshot: Snapshot,
+    pub(in crate::serve) conditions: Vec<Compare>,
+    pub(in crate::serve) writes: Vec<RequestOp>,
+}
+
 impl Store {
+    /// Reads the key of an operation, and plans its writes. It must not acquire a lock or concern a tree.
+    pub(in crate::serve) async fn prepare<'a>(
+        &self,
+        operation: &'a Operation,
+    ) -> Result<Result<Prepared<'a>, Refusal>> {
+        let operations = std::slice::from_ref(operation);
+        let response = self.usual.reads.read(key_reads(operations)).await?;
+        let read_at = revision(&response);
+        let snapshot = snapshot(all_records(response));
+        let mut plan = Plan::of(operations, &snapshot, i64::MAX);
+        if let Some((_, refusal)) = plan.failures.pop() {
+            return Ok(Err(refusal));
+        }
+        let (conditions, writes) = (conditions(operations, &snapshot, read_at), writes(&plan));
+        Ok(Ok(Prepared { operations, snapshot, conditions, writes }))
+    }
+
+    /// The entries that Consul reports for an operation that was committed at this revision.
+    pub(in crate::serve) fn results(&self, prepared: &Prepared, revision: i64) -> Vec<Entry> {
+        Plan::of(prepared.operations, &prepared.snapshot, self.watches.note(revision)).results
+    }
+
     /// Applies all operations or none. Returns the entries that Consul reports for them.
     pub(in crate::serve) async fn apply(
         &self,

@@ -20,7 +20,10 @@ use tenure_client::{
 use super::request::{Part, Registration, WrittenCheck};
 use crate::{
     serve::{
-        consul_store::batches::{OPERATIONS_MAX, all_records, revision, txn},
+        consul_store::{
+            Prepared,
+            batches::{OPERATIONS_MAX, all_records, revision, txn},
+        },
         instance::record_details,
         local::{CHECKS_MAX, instance_key, stored_id},
         problem::{Problem, Result},
@@ -179,6 +182,14 @@ impl Draft {
         Ok(())
     }
 
+    /// Fails if there is a revision, and the node is gone or has changed since then.
+    pub(super) async fn remove_node(&mut self, since: Option<i64>) -> Result<()> {
+        if since.is_some_and(|since| self.node.is_none() || self.node_revision > since) {
+            return Err(Problem::conflict(format!("failed to delete node {:?}, index is stale", self.name)));
+        }
+        self.remove(&Part::Node).await
+    }
+
     pub(super) async fn has_instance(&mut self, id: &str) -> Result<bool> {
         Ok(self.slot(&instance_key(id, &self.name)).await?.old.is_some())
     }
@@ -213,8 +224,8 @@ impl Draft {
         }))
     }
 
-    /// `None` if another write came first.
-    pub(super) async fn commit(mut self) -> Result<Option<Written>> {
+    /// `None` if another write came first. The transaction includes `extra`.
+    pub(super) async fn commit(mut self, extra: Option<&Prepared<'_>>) -> Result<Option<Written>> {
         self.spread_node().await?;
         let mut writes = Vec::new();
         let mut changed = BTreeSet::new();
@@ -228,6 +239,12 @@ impl Draft {
         let mut written_at = self.read_at;
         if changes_node || !writes.is_empty() {
             writes.extend(self.node_writes(changed.iter().any(|key| self.slots[*key].new.is_some())));
+        }
+        if let Some(extra) = extra {
+            self.conditions.extend_from_slice(&extra.conditions);
+            writes.extend_from_slice(&extra.writes);
+        }
+        if !writes.is_empty() {
             while writes.len() > GROUP_LEN_MAX {
                 writes = writes.chunks(GROUP_LEN_MAX).map(|group| txn(group.to_vec()).into()).collect();
             }

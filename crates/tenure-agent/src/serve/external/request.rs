@@ -1,4 +1,4 @@
-//! Reads and validates the bodies of `/v1/catalog/register` and `/v1/catalog/deregister`.
+//! Reads and validates the bodies of `/v1/catalog/register` and `/v1/catalog/deregister`, and the operations of `/v1/txn` on the catalog.
 //!
 //! Clients send back what they have read, so the fields that only responses need are ignored.
 
@@ -40,6 +40,12 @@ pub(in crate::serve) struct WrittenCheck {
 pub(in crate::serve) struct Deregistration {
     pub(super) node: String,
     pub(super) part: Part,
+}
+
+/// An operation of `/v1/txn`. If it has a revision, the check or the node must be unchanged since then.
+pub(in crate::serve) enum CatalogOperation {
+    SetCheck(Box<WrittenCheck>, Option<i64>),
+    RemoveNode(String, Option<i64>),
 }
 
 pub(super) enum Part {
@@ -85,7 +91,7 @@ impl Registration {
 
 impl WrittenCheck {
     /// `request_node` is the node of the registration that contains it.
-    pub(in crate::serve) fn read(mut fields: Fields, request_node: Option<&str>) -> Result<WrittenCheck> {
+    fn read(mut fields: Fields, request_node: Option<&str>) -> Result<WrittenCheck> {
         let node = node_name(&mut fields, request_node)?;
         if request_node.is_some_and(|other| other.to_lowercase() != node.to_lowercase()) {
             return Err(fields.invalid("Node", "differs from the node of the request"));
@@ -100,7 +106,13 @@ impl WrittenCheck {
         let given: Map<String, Value> = fields.or_default("Definition")?;
         let definition = definition(fields.inner("Definition", given.into())?)?;
         let target = TARGETS.into_iter().chain(["TTL"]).find(|name| definition.contains_key(*name));
-        let level = fields.level("Status")?.unwrap_or(Level::Critical);
+        // In Consul, `unknown` has the effect of a warning: the instance stays in DNS, but is not passing.
+        let level = if fields.peek("Status").is_some_and(|status| status == "unknown") {
+            fields.take("Status");
+            Level::Warning
+        } else {
+            fields.level("Status")?.unwrap_or(Level::Critical)
+        };
         let outcome = Outcome::new(level, &fields.or_default::<String>("Output")?);
         let state = CheckState {
             id: id.into(),
@@ -113,6 +125,44 @@ impl WrittenCheck {
         };
         finish(fields, &["ServiceName", "ServiceTags", "Interval", "Timeout", "ExposedPort"])?;
         Ok(WrittenCheck { node, service_id, state: state.with(outcome) })
+    }
+}
+
+impl CatalogOperation {
+    /// Also returns the check as it was sent.
+    pub(in crate::serve) fn read(
+        mut outer: Fields,
+    ) -> Result<(CatalogOperation, Option<Map<String, Value>>)> {
+        let is_check = outer.peek("Check").is_some_and(|check| !is_empty(check));
+        let (kind, plain, conditional) =
+            if is_check { ("Check", "set", "cas") } else { ("Node", "delete", "delete-cas") };
+        let inner = outer.required(kind)?;
+        let mut fields = outer.inner(kind, inner)?;
+        let verb: String = fields.required("Verb")?;
+        if verb != plain && verb != conditional {
+            return Err(
+                outer.invalid(kind, format!("is not supported with this Verb; use {plain} or {conditional}"))
+            );
+        }
+        let object: Map<String, Value> = fields.required(kind)?;
+        let mut subject = fields.inner(kind, object.clone().into())?;
+        outer.finish()?;
+        fields.finish()?;
+        let since = (verb == conditional).then_some(subject.or_default("ModifyIndex")?);
+        if is_check {
+            let check = Box::new(WrittenCheck::read(subject, None)?);
+            return Ok((CatalogOperation::SetCheck(check, since), Some(object)));
+        }
+        let node = node_name(&mut subject, None)?;
+        finish(subject, &["ID", "Address", "Datacenter", "TaggedAddresses", "Meta"])?;
+        Ok((CatalogOperation::RemoveNode(node, since), None))
+    }
+
+    pub(super) fn node(&self) -> &str {
+        match self {
+            CatalogOperation::SetCheck(check, _) => &check.node,
+            CatalogOperation::RemoveNode(node, _) => node,
+        }
     }
 }
 

@@ -40,6 +40,8 @@ impl Nodes {
             if self.write(grant.id(), stored.mod_revision, &mut has_record).await? {
                 if verdict == Some(Verdict::Replace) {
                     self.discard(earlier, "another agent has taken over its node").await;
+                } else if verdict.is_some() && grant.id() != earlier {
+                    self.discard(earlier, "its node has a new lease").await;
                 }
                 break (grant, alive);
             }
@@ -48,6 +50,7 @@ impl Nodes {
             }
         };
         self.local.admission.grant();
+        self.warn_if_cloned();
         if is_alone {
             sleep(OTHERS_WAIT).await;
         }
@@ -58,6 +61,18 @@ impl Nodes {
             never = self.guard_name(&grant) => match never {},
             never = self.keep_reaping(grant.id()) => match never {},
         })
+    }
+
+    fn warn_if_cloned(&self) {
+        let own = &self.local.node;
+        let members = self.roster().members();
+        let mut others = members.iter().map(|one| &one.record).filter(|one| one.name != own.name);
+        if let Some(other) = others.find(|one| one.id == own.identity.id && !one.has_left) {
+            tracing::warn!(
+                node = ?other.name,
+                "another node has this agent's ID; if --state-dir is a copy, delete its file node-id and restart the agent"
+            );
+        }
     }
 
     fn is_empty(&self) -> bool {
@@ -88,18 +103,28 @@ impl Nodes {
     async fn lease(&self, earlier: Option<LeaseId>) -> Result<AnyGrant> {
         let mut resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
         let ttl_ms = self.ttl.as_millis() as u64;
-        let details = resumed.as_ref().and_then(AnyGrant::details);
-        // A shorter TTL would not move the deadline, and would hide the renewals from `name.rs` until then.
-        if self.like_consul && details.is_some_and(|granted| granted.lease.ttl_ms < ttl_ms) {
+        let details = resumed.as_ref().and_then(AnyGrant::details).filter(|_| self.like_consul);
+        let earlier_ttl_ms = details.map_or(ttl_ms, |granted| granted.lease.ttl_ms);
+        if earlier_ttl_ms < ttl_ms {
             self.client.renewals().renew(earlier.as_slice(), Some(self.ttl)).await?;
             resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
         }
-        if let Some(grant) = resumed {
-            return Ok(grant);
+        let new = NewLease { ttl_ms, holder: self.local.node.name.clone(), ..NewLease::default() };
+        let Some(resumed) = resumed else { return Ok(self.client.grant_any(new).await?) };
+        // A renewal with a shorter TTL would not move the deadline, and would hide the renewals from `name.rs` until then.
+        if earlier_ttl_ms > ttl_ms {
+            if !self.may_have_sessions(resumed.id()).await? {
+                match self.client.grant_any(new).await {
+                    Err(error) if !error.is_transient() => {}
+                    granted => return Ok(granted?),
+                }
+            }
+            tracing::warn!(
+                ttl = ?resumed.ttl(),
+                "the node keeps its longer TTL, because it has sessions or cannot get a new lease; its instances use the new --ttl"
+            );
         }
-        let holder = self.local.node.name.clone();
-        let lease = NewLease { ttl_ms, holder, ..NewLease::default() };
-        Ok(self.client.grant_any(lease).await?)
+        Ok(resumed)
     }
 
     /// Writes new results of checks, and repairs what others have changed.

@@ -8,7 +8,10 @@ use tokio::time::sleep;
 
 use super::{Node, Nodes};
 use crate::{
-    serve::problem::{Problem, Result},
+    serve::{
+        consul_store::Session,
+        problem::{Problem, Result},
+    },
     services::node::key,
 };
 
@@ -21,10 +24,16 @@ const SILENCE_SECONDS_MAX: i64 = 10;
 /// The same for a holder with this agent's ID. It is below the default TTL, so an agent that returns at a new address keeps its sessions.
 const SILENCE_SECONDS_MAX_SAME_ID: i64 = 5;
 
+/// The same for a holder with another ID and address, which is more likely to be cut off or restarting.
+const SILENCE_SECONDS_MAX_OTHER_MACHINE: i64 = 60;
+
 /// Rounding and a change of the leader can add a second to the remaining TTL. More than that takes a renewal.
 const TOLERANCE_SECONDS: i64 = 1;
 
 const POLLS_PER_SECOND: u32 = 4;
+
+/// The list of sessions can be long, so it is polled less often.
+const SESSIONS_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -54,18 +63,26 @@ impl Nodes {
             tracing::warn!(address = ?holder.address, "this node {what}; if that agent still runs, change --node");
             return Ok(Verdict::Resume);
         }
-        tracing::info!(address = ?holder.address, "another agent has this --node; checking whether it still runs");
+        tracing::info!(
+            address = ?holder.address,
+            lease = %LeaseId(holder.lease),
+            "another agent has this --node; checking whether it still runs"
+        );
         let (silence_seconds_max, if_stopped) = match (is_same_node, holder.guards_name) {
             (true, _) => (SILENCE_SECONDS_MAX_SAME_ID, Verdict::Resume),
+            (false, true) if self.is_other_machine(holder) => {
+                (SILENCE_SECONDS_MAX_OTHER_MACHINE, Verdict::Replace)
+            }
             (false, true) => (SILENCE_SECONDS_MAX, Verdict::Replace),
             (false, false) => (i64::MAX, Verdict::Replace),
         };
-        let runs = self.is_renewed(LeaseId(holder.lease), silence_seconds_max).await?;
+        let runs = self.is_renewed(holder, silence_seconds_max).await?;
         Ok(if runs { Verdict::Refuse } else { if_stopped })
     }
 
-    /// Waits until the lease is renewed, has ended, or has had no renewal for too long.
-    async fn is_renewed(&self, lease: LeaseId, silence_seconds_max: i64) -> Result<bool> {
+    /// Waits until the holder's lease is renewed, has ended, or has had no renewal for too long.
+    async fn is_renewed(&self, holder: &Node, silence_seconds_max: i64) -> Result<bool> {
+        let lease = LeaseId(holder.lease);
         let mut lowest = i64::MAX;
         let mut poll_count = 0;
         loop {
@@ -73,7 +90,9 @@ impl Nodes {
                 Err(error) if error.is_lease_not_found() => return Ok(false),
                 found => found?,
             };
-            if found.granted_ttl - found.ttl > silence_seconds_max {
+            let is_silent = found.granted_ttl - found.ttl > silence_seconds_max;
+            // Programs on a machine that is cut off rely on their locks for the node's whole TTL.
+            if is_silent && !(self.is_other_machine(holder) && self.may_have_sessions(lease).await?) {
                 return Ok(false);
             }
             lowest = lowest.min(found.ttl);
@@ -85,9 +104,23 @@ impl Nodes {
             }
             let waiting = Problem::unavailable("another agent has this --node, and may still run");
             self.own.send_replace(Some(Err(waiting)));
-            sleep(Duration::from_secs(1) / POLLS_PER_SECOND).await;
+            sleep(if is_silent { SESSIONS_PAUSE } else { Duration::from_secs(1) / POLLS_PER_SECOND }).await;
             poll_count += 1;
         }
+    }
+
+    fn is_other_machine(&self, holder: &Node) -> bool {
+        let own = &self.local.node;
+        !own.identity.is_that_of(holder) && !own.address.is_or_was(&holder.address)
+    }
+
+    /// Whether sessions depend on this lease of a node. Also true if the agent's user may not read them.
+    pub(super) async fn may_have_sessions(&self, lease: LeaseId) -> Result<bool> {
+        let found = match self.client.get(Get::new(Session::range(None))).await {
+            Err(error) if error.is_permission_denied() => return Ok(true),
+            found => found?,
+        };
+        Ok(found.kvs.iter().filter_map(Session::decode).any(|one| one.terms.node_lease == Some(lease.0)))
     }
 
     /// Asks the cluster whether another agent guards this one's name. After a partition, the copy may not show that yet.

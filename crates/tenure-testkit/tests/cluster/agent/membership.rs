@@ -140,7 +140,9 @@ fn a_renamed_clone_does_not_keep_the_original_healthy() {
         let original = cluster.agent_with("a", like_consul).await;
         register(&original, with_ttl("web-1")).await;
         copy_instances(&original, "b");
+        fs::copy(original.state_file("node-id"), "b.agent/node-id").unwrap();
         cluster.agent_with("b", like_consul).await;
+        wait_for_log(&cluster, "b", "another node has this agent's ID").await;
         cluster.kill("a");
         sleep(15 * SECOND).await;
         assert_eq!(super::instances(&cluster).await[0]["state"], "late");
@@ -222,6 +224,70 @@ fn a_longer_ttl_applies_to_the_node_and_interrupts_nothing() {
         assert_eq!(session_count(&cluster).await, 1);
         let lease = LeaseId(keys(&cluster, "/consul/nodes/a").await[0].lease);
         assert_eq!(cluster.admin().time_to_live(lease, false).await.unwrap().granted_ttl, 7200);
+    });
+}
+
+#[test]
+fn a_shorter_ttl_applies_to_instances_and_to_a_node_without_sessions() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let other = cluster.agent_with("b", like_consul).await;
+        for (name, restarted, has_session) in [("x", "new-x", false), ("y", "new-y", true)] {
+            let old = cluster
+                .agent_with(name, |settings| {
+                    like_consul(settings);
+                    settings.ttl = HOUR;
+                })
+                .await;
+            register(&old, with_ttl("web-1")).await;
+            if has_session {
+                put(&old, "/v1/session/create").await;
+            }
+            cluster.kill(name);
+            launch(&cluster, restarted, |settings| {
+                like_consul(settings);
+                settings.node = None;
+                settings.state_dir = old.state_file("");
+                settings.ttl = 10 * SECOND;
+            });
+            sleep(2 * SECOND).await;
+            assert_eq!(ids(&other, "web?passing").await, ["web-1"]);
+            assert_eq!(cluster.log(restarted).contains("keeps its longer TTL"), has_session);
+            cluster.kill(restarted);
+            sleep(11 * SECOND).await;
+            assert!(ids(&other, "web?passing").await.is_empty());
+        }
+        wait_for_members(&other, json!([["b", 1], ["x", 4], ["y", 1]])).await;
+        assert_eq!(session_count(&cluster).await, 1);
+    });
+}
+
+#[test]
+fn another_machine_waits_for_a_minute_and_for_the_sessions_of_a_silent_agent() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let elsewhere = |settings: &mut Settings| {
+            node_a(settings);
+            settings.address = Some("10.0.0.2".to_owned());
+        };
+        let first = busy_agent(&cluster).await;
+        cluster.partition("a");
+        launch(&cluster, "second", elsewhere);
+        sleep(120 * SECOND).await;
+        cluster.heal("a");
+        wait_for_log(&cluster, "second", REFUSED).await;
+        wait_for_ids(&first, "web?passing", &["web-1"]).await;
+        assert_eq!(session_count(&cluster).await, 1);
+
+        let session = LeaseId(keys(&cluster, "/consul/sessions/").await[0].lease);
+        cluster.admin().revoke(session).await.unwrap();
+        cluster.kill("a");
+        let before = keys(&cluster, "/consul/nodes/a").await;
+        launch(&cluster, "third", elsewhere);
+        sleep(55 * SECOND).await;
+        assert_eq!(keys(&cluster, "/consul/nodes/a").await, before);
+        sleep(10 * SECOND).await;
+        assert_ne!(keys(&cluster, "/consul/nodes/a").await[0].lease, before[0].lease);
     });
 }
 
