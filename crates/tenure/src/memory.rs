@@ -18,7 +18,7 @@ pub(crate) fn return_free_memory() {
     allocator::mi_collect(true);
 }
 
-/// For a process that allocates little between bursts. Of other threads, it returns only the pages that they have given up.
+/// For a process with one thread that allocates little between bursts.
 pub(crate) async fn keep_returning() {
     loop {
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;

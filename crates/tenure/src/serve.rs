@@ -183,7 +183,6 @@ fn serve(config: &Config, dev: Option<&Dev>) -> Result<()> {
         // A closed standard output must not stop the server.
         let _ = print(&dev.welcome(config, server.client_urls(), &clients, ""));
     }
-    runtime.spawn(memory::keep_returning());
     let halted = server.halted();
     let halted = runtime.block_on(async {
         tokio::select! {
