@@ -12,21 +12,28 @@ const MODE: &str = "/v1/kv/config/shop/mode?raw";
 
 async fn start() -> (TestCluster, ConfigSet, TestAgent) {
     let cluster = TestCluster::start(1).await;
-    let shop = ConfigSet::new(&cluster.admin(), "shop").unwrap();
-    shop.put(&Author::default(), "mode", json!("off")).await.unwrap();
+    let shop = ConfigSet::new(&cluster.admin(), "shop").expect("the name is valid");
+    shop.put(&Author::default(), "mode", json!("off")).await.expect("the cluster is up");
     let a = cluster.agent("a").await;
     a.get(MODE).await.ok();
     (cluster, shop, a)
 }
 
 async fn turn_on(set: &ConfigSet) {
-    set.put_for(&Author::default(), "mode", &json!("on"), HOUR).await.unwrap();
+    set.put_for(&Author::default(), "mode", &json!("on"), HOUR).await.expect("the cluster is up");
     sleep(SECOND).await;
 }
 
 async fn write_other_key(cluster: &TestCluster) -> i64 {
     sleep(SECOND).await;
-    cluster.admin().put(Put::new("other", "")).await.unwrap().header.unwrap().revision
+    cluster
+        .admin()
+        .put(Put::new("other", ""))
+        .await
+        .expect("the cluster is up")
+        .header
+        .unwrap_or_default()
+        .revision
 }
 
 /// The index, the value, and how many seconds the query took.
