@@ -95,6 +95,10 @@ stage_discovery() {
 	programs discovery resolvers --like-consul
 }
 stage_openapi() { programs openapi; }
+stage_mesh() {
+	need openssl openssl
+	programs envoy ext_authz xds_bootstrap grpc_xds
+}
 
 # Programs that need `tenure agent --like-consul`. Consul first, then Tenure.
 stage_registry() {

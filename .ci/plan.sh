@@ -40,7 +40,7 @@ run_gate() {
 run_long() {
 	run seeds recipes fleet random requests crash cluster secured holders failover
 	run upgrade previous libraries old_tests api
-	run clients openstack patroni kubernetes moves access spring discovery registry consul openapi uwsgi jvms boot
+	run clients openstack patroni kubernetes moves access spring discovery mesh registry consul openapi uwsgi jvms boot
 	run compose chart monitoring package
 	run fuzz clocks portable macos arm64
 }

@@ -48,6 +48,8 @@
 # - scripts/memory.sh: memory with large values, and a store that is larger than the memory
 # - scripts/gateway.sh: puts and gets as JSON
 # - scripts/agent.sh: the agent against Consul, and checks of web sessions
+# - scripts/envoy.sh: how long Envoy uses a dead instance, with xDS and with Consul's DNS
+# - scripts/xds.sh: how fast an expiry reaches the agent's xDS subscribers
 # - scripts/delays.sh: how long the most expensive requests delay the renewals of another client
 # - scripts/probes.sh: what idle clients cost the server, compared with an earlier library
 # - scripts/failover.sh: elections after the leader is killed or paused

@@ -13,9 +13,13 @@ def section(heading: str, page: Path = PAGE) -> str:
     return text.partition("\n## ")[0]
 
 
-def snippet(heading: str, changes: Mapping[str, object], place: int = 0) -> str:
+def code_blocks(heading: str, page: Path) -> list[str]:
+    return re.findall(r"^```\w+\n(.*?)^```$", section(heading, page), re.MULTILINE | re.DOTALL)
+
+
+def snippet(heading: str, changes: Mapping[str, object], place: int = 0, page: Path = PAGE) -> str:
     """Returns a block of a section. `changes` replaces texts in it, such as ports, and each of them must occur."""
-    block: str = re.findall(r"^```\w+\n(.*?)^```$", section(heading), re.MULTILINE | re.DOTALL)[place]
+    block = code_blocks(heading, page)[place]
     for old in changes:
         assert old in block, f"the block below {heading!r} does not contain {old!r}"
     # In one pass, because a new port can contain the digits of an old one.
