@@ -8,7 +8,7 @@
 stage_downloads() {
 	local fetch module
 	for fetch in $(compgen -A function fetch_); do "$fetch"; done
-	for module in compat/tools compat/go compat/consul clients/go; do go mod download -C "$module"; done
+	for module in compat/tools compat/go compat/consul compat/xds clients/go; do go mod download -C "$module"; done
 }
 
 # Compiles the Go programs and packages that later stages share, with the CPU time that stage `test` leaves.
@@ -86,6 +86,8 @@ stage_compat() {
 	COMPAT_PARALLEL=6 with_program scripts/compat.sh --server tenure
 	# The Go code imports packages that the script has generated.
 	go vet -C compat/go ./...
+	# This module has the same version of gRPC, which is compiled by now.
+	go vet -C compat/xds ./...
 }
 
 fetch_compat() {
@@ -126,14 +128,14 @@ stage_java() {
 	with_program clients/java/test.sh
 	with_program clients/java/docs-test/run.py
 	# Only the long tests run these programs. Their warnings are errors.
-	for project in spring micronaut kiwi; do mvn -q -B -f "compat/$project" compile; done
+	for project in spring micronaut kiwi grpc-java; do mvn -q -B -f "compat/$project" compile; done
 }
 
 fetch_java() {
 	need openssl openssl
 	# The stage downloads the rest, because the other modules need the client's jar.
 	mvn -q -B -f clients/java/tenure-client dependency:resolve
-	for project in spring micronaut kiwi; do mvn -q -B -f "compat/$project" dependency:resolve; done
+	for project in spring micronaut kiwi grpc-java; do mvn -q -B -f "compat/$project" dependency:resolve; done
 }
 
 # Tests the libraries for Rust, Go, Python and Java with the same faults, and on the same lock.

@@ -2,7 +2,7 @@
 
 import itertools
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
@@ -44,6 +44,7 @@ class Settings:
     services: Path | None
     meta: Mapping[str, str]
     needs_tokens: bool
+    tenure_flags: Sequence[str]
 
 
 class Registry(ABC):
@@ -58,10 +59,17 @@ class Registry(ABC):
         self.process_of: dict[Agent, Process] = {}
         self.agent = self.add_agent()
 
-    def add_agent(self, ttl: str = "2m", services: Path | None = None, meta: Mapping[str, str] = {}, needs_tokens: bool = False) -> Agent:
+    def add_agent(
+        self,
+        ttl: str = "2m",
+        services: Path | None = None,
+        meta: Mapping[str, str] = {},
+        needs_tokens: bool = False,
+        flags: Sequence[str] = (),
+    ) -> Agent:
         """Tenure notices after `ttl` that the agent is dead. With the agent's default, instances could become late on a busy machine."""
         agent = Agent(f"node-{next(self._numbers)}", free_port(), free_port())
-        self.process_of[agent] = self._start(agent, Settings(ttl, services, meta, needs_tokens))
+        self.process_of[agent] = self._start(agent, Settings(ttl, services, meta, needs_tokens, flags))
         return agent
 
     @abstractmethod
@@ -101,7 +109,7 @@ class Tenure(Registry):
             "tenure",
             "agent",
             f"--endpoints={self.cluster.endpoints}",
-            f"--listen=127.0.0.1:{agent.port}",
+            f"--listen={agent.url}",
             f"--dns=127.0.0.1:{agent.dns_port}",
             f"--state-dir={agent.node}-state",
             f"--node={agent.node}",
@@ -110,9 +118,18 @@ class Tenure(Registry):
             *(f"--node-meta={name}:{value}" for name, value in settings.meta.items()),
             *(["--require-tokens"] if settings.needs_tokens else []),
             *(["--like-consul"] if self.is_like_consul else []),
+            *settings.tenure_flags,
         )
         process.wait_for("the agent to be ready", lambda: agent.get("/health").ok)
         return process
+
+    def restart(self, agent: Agent) -> None:
+        """Stops the agent if it runs, and starts it with the same flags. Does not wait for the cluster."""
+        stopped = self.process_of[agent]
+        stopped.stop()
+        assert isinstance(stopped.child.args, tuple)
+        self.process_of[agent] = self.processes.start(agent.node, *stopped.child.args)
+        self.process_of[agent].wait_for("the agent to listen", lambda: agent.get("/livez").ok)
 
     def configure(self, app: str, item: str, value: str) -> None:
         run("tenure", "config", "set", f"--endpoints={self.cluster.endpoints}", app, item, value)
