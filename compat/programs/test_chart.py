@@ -84,6 +84,24 @@ def test_the_chart_has_the_version_of_the_program():
     assert f"Tenure Version: {chart['appVersion']}\n" in run("tenure", "--version")
 
 
+@pytest.mark.parametrize(
+    "settings, flags",
+    [
+        ([], []),
+        (["--set=agent.xds=null"], []),
+        (["--set=agent.xds=true"], ["--xds=0.0.0.0:8502"]),
+        (["--set=agent.xds=true,agent.ipv6=true"], ["--xds=[::]:8502"]),
+    ],
+)
+def test_both_agents_serve_xds_only_on_request(settings, flags):
+    objects = rendered(full_values(), *settings)
+    for name in ("tenure-agent", "tenure-agent-spare"):
+        (container,) = objects["Deployment", name]["spec"]["template"]["spec"]["containers"]
+        assert [flag for flag in container["args"] if flag.startswith("--xds")] == flags
+    for name in ("tenure-agent", "tenure-agent-any"):
+        assert ({"name": "xds", "port": 8502} in objects["Service", name]["spec"]["ports"]) == bool(flags)
+
+
 def test_an_upgrade_without_changes_renders_the_same_objects():
     assert render(full_values()) == render(full_values(), "--is-upgrade")
 

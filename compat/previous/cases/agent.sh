@@ -61,6 +61,7 @@ api GET '/api/v1/sessions?user=alice'
 api GET /api/v1/session '' "${session[@]}"
 api PATCH /api/v1/session '{"data":{"cart":2}}' "${session[@]}"
 api GET /api/v1/session/check '' "${session[@]}"
+api GET /api/v1/session/check/cart '' "${session[@]}" # after 540c66fa
 api POST /api/v1/session/rotate '' "${session[@]}"
 api DELETE "/api/v1/sessions/$(tenure session ls bob -o name)"
 api DELETE /api/v1/session '' --header "Authorization: Bearer $(tenure session create eve -o name)"
@@ -128,6 +129,7 @@ api DELETE "/api/v1/namespaces/shop/sessions/$(tenure session ls alice --namespa
 api GET /api/v1/namespaces/shop/session '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
 api PATCH /api/v1/namespaces/shop/session '{"data":{"cart":2}}' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
 api GET /api/v1/namespaces/shop/session/check '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
+api GET /api/v1/namespaces/shop/session/check/cart '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
 api POST /api/v1/namespaces/shop/session/rotate '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
 api DELETE /api/v1/namespaces/shop/session '' --header "Authorization: Bearer $(tenure session create eve --namespace shop -o name)" # after 540c66fa
 api DELETE '/api/v1/namespaces/shop/sessions?user=eve' # after 540c66fa

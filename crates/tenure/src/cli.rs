@@ -21,6 +21,7 @@ mod problems;
 mod service;
 mod session;
 mod top;
+mod xds;
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -59,6 +60,7 @@ pub use problems::Problems;
 pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, ServiceWatch};
 pub use session::{Session, SessionCommand, SessionCreate, SessionEnd, session};
 pub use top::Top;
+pub use xds::{AgentAddress, Bootstrap, EnvoyBootstrap, Proxy, Xds, XdsClient};
 
 use crate::{child::args::Supervise, global::Global};
 
@@ -149,6 +151,8 @@ pub enum Command {
     Session(Session),
     #[command(subcommand)]
     Service(Service),
+    #[command(subcommand)]
+    Xds(Xds),
     #[command(subcommand)]
     Snapshot(Snapshot),
     Compare(Box<Compare>),

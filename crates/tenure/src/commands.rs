@@ -40,6 +40,7 @@ mod txn;
 mod upgrade;
 mod user;
 mod watch;
+mod xds;
 
 use std::{env, ffi::OsString, os::unix::ffi::OsStringExt, time::Duration};
 
@@ -49,7 +50,7 @@ use tenure_client::KeyRange;
 pub use self::restore::restore;
 use crate::{
     abandoned, child,
-    cli::{Auth, Cli, Command, Keys, Snapshot},
+    cli::{Auth, Cli, Command, Keys, Snapshot, Xds},
     exit::Failure,
     print::Out,
     serve::{self, Verb},
@@ -91,6 +92,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
         Command::Completion(args) => return completion::completion(&args, out),
         Command::Manual(args) => return manual::write(&args.directory),
         Command::Cert(command) => return cert::cert(&command, out),
+        Command::Xds(Xds::Bootstrap(command)) => return xds::bootstrap(&command, out),
         Command::Auth(Auth::Recover(args)) => return recover::recover(&args, &cli.global, out),
         Command::Compare(args) => return compare::compare(&args, &cli.global, out),
         _ => (),
@@ -145,6 +147,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             | Command::Completion(_)
             | Command::Manual(_)
             | Command::Cert(_)
+            | Command::Xds(_)
             | Command::Compare(_)
             | Command::Bench(_)
             | Command::Supervise(_) => Ok(()),
@@ -175,8 +178,11 @@ fn user_and_host() -> String {
         let id = rustix::process::getuid();
         if id.is_root() { "root".to_owned() } else { id.as_raw().to_string() }
     });
-    let system = rustix::system::uname();
-    format!("{user}@{}", system.nodename().to_string_lossy())
+    format!("{user}@{}", host_name())
+}
+
+fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Arguments are bytes, not necessarily UTF-8.

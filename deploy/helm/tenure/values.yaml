@@ -171,6 +171,8 @@ agent:
   ipv6: false
   # Serves DNS on port 8600. DNS has no authentication.
   dns: false
+  # Serves xDS on port 8502, for Envoy and gRPC. Clients need the app or read token, and TLS if tlsSecret is set.
+  xds: false
   # How long instances stay healthy while the agent is down. A new pod should start within two thirds of this time. After the death of
   # a node, Kubernetes needs up to eight minutes to move the volume.
   ttl: 15m

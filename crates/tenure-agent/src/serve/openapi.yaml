@@ -632,7 +632,8 @@ paths:
       responses: *list
   /api/v1/namespaces/{namespace}/sessions:
     parameters: &inNamespace
-      - name: namespace
+      - &sessionNamespace
+        name: namespace
         in: path
         required: true
         description: The application. A session's token is valid only in its namespace.
@@ -701,8 +702,9 @@ paths:
   /api/v1/namespaces/{namespace}/session/check:
     parameters: *inNamespace
     get: &checkWebSession
-      summary: Check and touch a session, for nginx's `auth_request` and Traefik's `forwardAuth`
+      summary: Check and touch a session, for nginx's `auth_request`, Traefik's `forwardAuth` and Envoy's `ext_authz`
       description: >-
+        All other methods do the same as GET, because Envoy keeps the visitor's method. The query and the body are ignored.
         The agent caches the sessions that it has checked. It watches their namespaces for changes. The status is 503
         if its copy is too old and the cluster has not answered within 5 s. If the cache is full, other sessions are evicted.
       x-needs: SessionToken
@@ -715,6 +717,16 @@ paths:
             Tenure-Session: {schema: {type: string}, description: The ID of the session.}
         "401": {description: "There is no such session, or it has no user."}
         default: {$ref: "#/components/responses/Error"}
+  /api/v1/namespaces/{namespace}/session/check/{ignored}:
+    parameters:
+      - *sessionNamespace
+      - &ignored
+        name: ignored
+        in: path
+        required: true
+        description: The visitor's path, which Envoy appends to its `path_prefix`. It has no effect, can contain slashes, and can be empty.
+        schema: {type: string}
+    get: *checkWebSession
 
   /api/v1/sessions:
     post: *createWebSession
@@ -729,6 +741,9 @@ paths:
   /api/v1/session/rotate:
     post: *rotateWebSession
   /api/v1/session/check:
+    get: *checkWebSession
+  /api/v1/session/check/{ignored}:
+    parameters: [*ignored]
     get: *checkWebSession
 
   /api/v1/services:

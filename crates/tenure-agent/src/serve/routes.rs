@@ -32,11 +32,21 @@ use super::{
 /// Errors quote parts of the request, which can be megabytes.
 const MESSAGE_LEN_MAX: usize = 16 * 1024;
 
+/// The part of a route that a proxy copies from a visitor's request. It is not decoded, and no handler sees it.
+const IGNORED: &str = "ignored";
+
 struct Route {
     method: Method,
     path: &'static str,
     need: Need,
     handler: fn(Call) -> BoxFuture<'static, Result<Response>>,
+}
+
+impl Route {
+    /// Envoy checks a session with the method of the visitor's request.
+    fn accepts(&self, method: &Method) -> bool {
+        self.method == method || self.need == Need::SessionToken
+    }
 }
 
 macro_rules! routes {
@@ -132,7 +142,6 @@ routes! {
     PATCH  "/api/v1/namespaces/{namespace}/session"         Sessions      api::sessions::change;
     DELETE "/api/v1/namespaces/{namespace}/session"         Sessions      api::sessions::end;
     POST   "/api/v1/namespaces/{namespace}/session/rotate"  Sessions      api::sessions::rotate;
-    GET    "/api/v1/namespaces/{namespace}/session/check"   SessionToken  api::sessions::check;
 
     POST   "/api/v1/sessions"                             Sessions      api::sessions::create;
     GET    "/api/v1/sessions"                             Sessions      api::sessions::list;
@@ -142,7 +151,13 @@ routes! {
     PATCH  "/api/v1/session"                              Sessions      api::sessions::change;
     DELETE "/api/v1/session"                              Sessions      api::sessions::end;
     POST   "/api/v1/session/rotate"                       Sessions      api::sessions::rotate;
-    GET    "/api/v1/session/check"                        SessionToken  api::sessions::check;
+
+    GET    "/api/v1/namespaces/{namespace}/session/check"              SessionToken  api::sessions::check;
+    GET    "/api/v1/namespaces/{namespace}/session/check/"             SessionToken  api::sessions::check;
+    GET    "/api/v1/namespaces/{namespace}/session/check/{*ignored}"   SessionToken  api::sessions::check;
+    GET    "/api/v1/session/check"                                     SessionToken  api::sessions::check;
+    GET    "/api/v1/session/check/"                                    SessionToken  api::sessions::check;
+    GET    "/api/v1/session/check/{*ignored}"                          SessionToken  api::sessions::check;
 
     GET    "/api/v1/services"                             Find          api::services::list;
     GET    "/api/v1/services/{service}"                   Find          api::services::instances;
@@ -207,9 +222,10 @@ pub(super) async fn respond(
     let is_consul = is_consul(&request);
     let found = ROUTER.at(request.uri().path()).ok();
     let routes: &[&Route] = found.as_ref().map_or(&[], |found| found.value);
-    let parts = found.iter().flat_map(|found| found.params.iter()).map(|(_, part)| decode(part)).collect();
+    let parts = found.iter().flat_map(|found| found.params.iter()).filter(|(name, _)| *name != IGNORED);
+    let parts = parts.map(|(_, part)| decode(part)).collect();
     let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
-    let route = routes.iter().find(|route| route.method == method);
+    let route = routes.iter().find(|route| route.accepts(method));
     let handled = match route {
         Some(route) => handle(Arc::clone(&agent), policy, route, parts, request).await,
         None => {
@@ -326,8 +342,8 @@ mod tests {
         }
         let line =
             |route: &Route| format!("{} {} {:?}", route.method, route.path.replace('*', ""), route.need);
-        let is_api =
-            |route: &&Route| !["/v1/kv/", "/"].contains(&route.path) && !route.path.starts_with("/ui");
+        // A route that ends with a slash stands for an empty last parameter.
+        let is_api = |route: &&Route| !route.path.ends_with('/') && !route.path.starts_with("/ui");
         let mut routes: Vec<_> = ROUTES.iter().filter(is_api).map(line).collect();
         documented.sort();
         routes.sort();

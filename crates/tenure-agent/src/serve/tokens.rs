@@ -78,7 +78,8 @@ impl Tokens {
                 Some((_, path)) => path.clone(),
                 None => dir.create_once(&format!("tokens/{role}"), &format!("{}\n", Token::random()))?,
             };
-            let text = read(&path).map_err(|why| format!("the {role} token in {}: {why}", path.display()))?;
+            let text =
+                read_token(&path).map_err(|why| format!("the {role} token in {}: {why}", path.display()))?;
             if let Some(other) = texts.iter().position(|other| *other == text) {
                 return Err(format!("the {} token and the {role} token must differ", Role::ALL[other]));
             }
@@ -113,7 +114,8 @@ fn combinations(texts: &[String]) -> HashMap<[u8; 32], Roles> {
     accepted
 }
 
-fn read(path: &Path) -> Result<String, String> {
+/// Reads a file with one of the agent's tokens. The error says what is wrong, and does not quote the file.
+pub fn read_token(path: &Path) -> Result<String, String> {
     let text = tenure_text::decode(&fs::read(path).map_err(|error| error.to_string())?)?;
     let token = tenure_text::value(text.trim());
     if token.len() < TOKEN_BYTES_MIN || !token.bytes().all(|byte| byte.is_ascii_graphic()) {

@@ -11,7 +11,7 @@ use crate::duration;
 
 /// Serve services, configuration and web sessions to programs in any language
 ///
-/// The agent runs next to your applications. It speaks Consul's API, DNS and plain HTTP. It checks the health of the instances that
+/// The agent runs next to your applications. It speaks Consul's API, DNS, xDS and plain HTTP. It checks the health of the instances that
 /// register with it, renews their leases, and answers reads from an up-to-date local copy of the data.
 ///
 /// Callers act with the agent's permissions. They need a token if the agent logs in to the cluster or has a client
@@ -56,14 +56,20 @@ pub struct Agent {
     )]
     pub listen: Vec<Listen>,
     /// Address for DNS over UDP and TCP, or `off`
-    #[arg(long, env = "TENURE_AGENT_DNS", value_name = "ADDRESS", value_parser = dns, default_value = "127.0.0.1:8600")]
-    pub dns: Dns,
+    #[arg(long, env = "TENURE_AGENT_DNS", value_name = "ADDRESS", value_parser = address_or_off, default_value = "127.0.0.1:8600")]
+    pub dns: AddressOrOff,
     /// DNS server that resolves the host names of instances: IP or IP:PORT. Can be repeated
     ///
     /// DNS answers then contain the addresses of these hosts instead of a CNAME. The agent asks all servers at once, and uses the first
     /// that knows the name. It still refuses queries for names outside its domains.
     #[arg(long, env = "TENURE_AGENT_DNS_RESOLVER", value_name = "ADDRESS", value_parser = resolver, value_delimiter = ',')]
     pub dns_resolver: Vec<SocketAddr>,
+    /// Address for xDS, with which Envoy and gRPC clients find services: PORT, IP:PORT or `off`
+    ///
+    /// It has the same rules for TLS and tokens as --listen. `tenure xds bootstrap` prints the clients' configuration, by default for
+    /// port 8502.
+    #[arg(long, env = "TENURE_AGENT_XDS", value_name = "ADDRESS", value_parser = address_or_off, default_value = "off")]
+    pub xds: AddressOrOff,
     /// Behave as Consul does in checks, nodes, DNS answers and Consul's API
     ///
     /// For example, a dead agent's node stays listed as failed for 72 hours, and its instances as critical. The agent refuses to run if
@@ -97,7 +103,7 @@ pub struct Agent {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Access")]
 pub struct Access {
-    /// PEM file with the agent's own certificate, for HTTPS
+    /// PEM file with the agent's own certificate, for HTTPS and xDS
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_key")]
     pub tls_cert: Option<PathBuf>,
     /// PEM file with the private key of --tls-cert
@@ -197,7 +203,7 @@ pub struct Limits {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Dns(pub Option<SocketAddr>);
+pub struct AddressOrOff(pub Option<SocketAddr>);
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum LogFormat {
@@ -205,11 +211,11 @@ pub enum LogFormat {
     Json,
 }
 
-fn dns(text: &str) -> Result<Dns, String> {
+fn address_or_off(text: &str) -> Result<AddressOrOff, String> {
     if ["off", "none", "false", ""].contains(&&*tenure_text::value(text).to_ascii_lowercase()) {
-        return Ok(Dns(None));
+        return Ok(AddressOrOff(None));
     }
-    Listen::address(text).map(|address| Dns(Some(address)))
+    Listen::address(text).map(|address| AddressOrOff(Some(address)))
 }
 
 fn node_meta(text: &str) -> Result<(String, String), String> {

@@ -5,7 +5,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Server", &["dev", "serve", "agent", "console"]),
     ("Lease and lock", &["lease", "lock", "elect", "explain", "events"]),
-    ("Application", &["service", "config", "cron", "session", "cache"]),
+    ("Application", &["service", "config", "cron", "session", "cache", "xds"]),
     ("Key", &["put", "get", "del", "txn", "watch", "compact"]),
     (
         "Cluster",

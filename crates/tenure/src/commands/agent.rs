@@ -34,6 +34,7 @@ pub async fn agent(client: &Client, user: Option<String>, args: cli::Agent) -> R
         version = env!("CARGO_PKG_VERSION"),
         node = agent.node(),
         http = agent.urls().join(","),
+        xds = agent.xds_address().map(|address| address.to_string()),
         dns = agent.dns_address().map_or("off".to_owned(), |address| address.to_string()),
         "the agent is listening"
     );
@@ -77,6 +78,7 @@ fn settings(args: cli::Agent) -> Result<Settings> {
     settings.listen = listen;
     settings.dns = dns.0;
     settings.dns_resolvers = dns_resolver;
+    settings.xds = args.xds.0;
     settings.like_consul = args.like_consul;
     settings.max_stale = args.max_stale;
 

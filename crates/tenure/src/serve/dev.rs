@@ -6,7 +6,12 @@ mod member;
 mod ports;
 mod settings;
 
-use std::{net::Ipv4Addr, path::PathBuf, process, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    process,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
@@ -48,6 +53,7 @@ To use another port:
 The agent (see tenure agent --help) uses a free port if its own is taken. It does not log in, and keeps no registrations:
   --agent-port 8500                            for HTTP
   --dns-port 8600                              for DNS
+  --xds 8502                                   also serves xDS, for Envoy and gRPC, on this port or loopback address
   --services PATH                              declares services in a file or a directory
   --like-consul                                behaves as Consul does
   --no-agent                                   starts only the server
@@ -87,10 +93,11 @@ that you restarted keep running, and temporary data remains.
 const LEAVE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The flags that only `dev` has, each with its help and whether it takes a value.
-pub const FLAGS: [(&str, &str, bool); 8] = [
+pub const FLAGS: [(&str, &str, bool); 9] = [
     ("port", "Listen on this port of 127.0.0.1", true),
     ("agent-port", "Port of the agent for HTTP", true),
     ("dns-port", "Port of the agent for DNS", true),
+    ("xds", "Port or loopback address of the agent for xDS", true),
     ("services", "Declare services in this file or directory", true),
     ("like-consul", "Make the agent behave as Consul does", false),
     ("no-agent", "Start only the server", false),
@@ -108,6 +115,7 @@ pub struct Dev {
     port: Option<u16>,
     agent_port: Option<u16>,
     dns_port: Option<u16>,
+    xds: Option<SocketAddr>,
     service_files: Vec<PathBuf>,
     like_consul: bool,
     has_no_agent: bool,
@@ -218,12 +226,16 @@ impl Dev {
                 "members" => self.member_count = member_count(&text())?,
                 "agent-port" => self.agent_port = Some(port(text())?),
                 "dns-port" => self.dns_port = Some(port(text())?),
+                "xds" => self.xds = Some(xds_address(&text())?),
                 "services" => self.service_files.push(text().into()),
                 "like-consul" => self.like_consul = switch()?,
                 "no-agent" => self.has_no_agent = switch()?,
                 "demo" => self.has_demo = switch()?,
                 _ => rest.push(arg),
             }
+        }
+        if self.has_no_agent && self.xds.is_some() {
+            return Err(Failure::Usage("--xds needs the agent; omit --no-agent".to_owned()).into());
         }
         if self.is_cluster() {
             // Each member gets its own URL.
@@ -259,6 +271,7 @@ impl Dev {
             settings.listen = vec![Listen::Tcp { address: loopback(port), uses_tls: None }];
         }
         settings.dns = self.dns_port.map(loopback).or(settings.dns);
+        settings.xds = self.xds;
         settings.service_files.clone_from(&self.service_files);
         settings.like_consul = self.like_consul;
         settings.moves_ports = true;
@@ -291,11 +304,13 @@ impl Dev {
         let agent = agent.map_or_else(String::new, |(http, dns)| {
             format!("The agent listens on {http}, with Consul's service API, and on {dns} for DNS.\n")
         });
+        let xds = clients.agent.as_ref().and_then(|(agent, _)| agent.xds_address());
+        let xds = xds.map_or_else(String::new, |address| format!("It serves xDS on {address}.\n"));
         format!(
             "\
 Tenure {version} listens on {all}, with etcd's v3 API.
 {console}Data is in {dir} ({keeps}).
-{agent}{demo}{members}
+{agent}{xds}{demo}{members}
 Try in another terminal:
 {endpoints}  tenure watch -p ''                         # shows all changes
   tenure put greeting hello --ttl 30s        # a key that is deleted after 30 seconds
@@ -310,6 +325,17 @@ Health: {url}/health   Metrics: {url}/metrics   Ctrl-C stops it. (process {proce
             process = process::id(),
         )
     }
+}
+
+fn xds_address(text: &str) -> Result<SocketAddr, Failure> {
+    let invalid = |why: &str| Failure::Usage(format!("--xds {text}: {why}"));
+    let address = Listen::address(text).map_err(|why| invalid(&why))?;
+    if !address.ip().to_canonical().is_loopback() {
+        return Err(invalid(
+            "this agent accepts connections only from this machine; for others, run `tenure agent`",
+        ));
+    }
+    Ok(address)
 }
 
 fn member_count(text: &str) -> Result<usize, Failure> {

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     path::{Path, PathBuf},
 };
 
@@ -318,6 +318,19 @@ fn with_like_consul_a_restart_need_not_wait_for_the_name_of_the_node() {
         let agent = dev.between("The agent listens on http://", ",");
         assert_eq!(Request::new(agent, "GET", "/v1/agent/self").send().json()["Config"]["Version"], "1.22.0");
         Request::new(agent, "PUT", "/v1/session/create").body("{}").send().ok();
+        dev.stop();
+    }
+}
+
+#[test]
+fn the_welcome_has_the_xds_address_even_if_the_given_port_is_taken() {
+    let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let given = taken.local_addr().expect("it is bound").to_string();
+    for members in ["--members=1", "--members=2"] {
+        let mut dev = Dev::start(&["--xds", &given, members]);
+        let address = dev.between("It serves xDS on ", ".\n");
+        assert_ne!(address, given);
+        TcpStream::connect(address).expect("it listens");
         dev.stop();
     }
 }

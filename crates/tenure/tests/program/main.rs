@@ -41,3 +41,4 @@ mod snapshots;
 mod supervisor;
 mod top;
 mod unoptimized;
+mod xds_commands;

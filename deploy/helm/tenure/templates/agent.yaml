@@ -91,6 +91,9 @@ spec:
             {{- else }}
             - --dns=off
             {{- end }}
+            {{- if $agent.xds }}
+            - --xds={{ $everywhere }}:8502
+            {{- end }}
             {{- range $agent.checkNetworks }}
             - --allow-check-network={{ . }}
             {{- end }}
@@ -166,6 +169,9 @@ spec:
     {{- if $agent.dns }}
     - {name: dns, port: 8600, protocol: UDP}
     - {name: dns-tcp, port: 8600}
+    {{- end }}
+    {{- if $agent.xds }}
+    - {name: xds, port: 8502}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -204,3 +204,41 @@ fn a_stopping_agent_sends_its_pending_touches() {
         assert!(left_ms().await > before + 9000);
     });
 }
+
+/// Envoy keeps the method of a visitor's request, and appends its path.
+#[test]
+fn a_check_ignores_the_method_and_what_a_proxy_appends() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let foreign = create(&agent, WIKI).await;
+        let suffixes = [
+            "",
+            "/",
+            "//",
+            "/wiki",
+            "/..",
+            "/../rotate",
+            "/%2e%2e%2f",
+            "/%ff%00%",
+            "/?namespace=wiki",
+            "/../../../wiki/session/check",
+        ];
+        for base in [SHOP, PLAIN] {
+            let token = create(&agent, base).await;
+            for method in ["DELETE", "POST", "OPTIONS", "PROPFIND", "GET"] {
+                for suffix in suffixes {
+                    for (token, expected) in [(&token, (200, Some("ann"))), (&foreign, (401, None))] {
+                        let request = agent.request(method, &format!("{base}/session/check{suffix}"));
+                        let reply = request.header("Cookie", &format!("session={token}")).send().await;
+                        assert_eq!(
+                            (reply.status, reply.header("Tenure-User")),
+                            expected,
+                            "{method} {base} {suffix}"
+                        );
+                    }
+                }
+            }
+        }
+    });
+}
