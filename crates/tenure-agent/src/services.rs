@@ -84,6 +84,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 pub(crate) use self::{
     changes::{Causes, KeyChanges, Revisions},
     check_state::{CheckState, unpack_checks},
+    health::STOPPING,
     instance::NAME_BYTES_MAX,
     outcome::Outcome,
     registration::Outcomes,

@@ -26,7 +26,7 @@ use crate::services::{Change, Instance};
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// After an outage, the cluster lists the instances as late or not at all. They stay pinned this long, while they register again.
-const CATCH_UP_TIME: Duration = Duration::from_secs(15);
+pub(super) const CATCH_UP_TIME: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {

@@ -67,6 +67,8 @@ pub(crate) struct KeyChanges {
     /// Each key with its revision.
     pub(crate) written: Vec<(Bytes, i64)>,
     pub(crate) may_have_deletions: bool,
+    /// The cache has reported all keys instead of the changes.
+    pub(crate) is_reload: bool,
     /// The revision of the cache at the last update.
     pub(crate) revision: i64,
 }
@@ -115,6 +117,7 @@ impl KeyChanges {
     pub(crate) fn add(&mut self, update: &CacheUpdate, revision: i64) {
         self.written.extend(update.written.iter().map(|kv| (kv.key.clone(), kv.mod_revision)));
         self.may_have_deletions |= update.is_complete || !update.deleted.is_empty();
+        self.is_reload |= update.is_complete;
         self.revision = revision;
     }
 }

@@ -22,6 +22,9 @@ use super::{
     spec::Schedule,
 };
 
+/// The output of a critical instance that is shutting down.
+pub(crate) const STOPPING: &str = "stopping";
+
 /// The status of a check after its thresholds are applied. An instance has the worst phase of its checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
@@ -150,7 +153,7 @@ impl Checks {
     pub(super) fn verdict(&mut self) -> Verdict {
         let verdicts = self.verdicts.borrow_and_update();
         if *self.is_stopping.borrow_and_update() {
-            return Verdict { phase: Phase::Critical, output: "stopping".to_owned() };
+            return Verdict { phase: Phase::Critical, output: STOPPING.to_owned() };
         }
         // Of several equally bad ones, this takes the first.
         let worst = verdicts.iter().rev().max_by_key(|verdict| verdict.phase);

@@ -174,6 +174,12 @@ impl Follower {
         std::mem::take(&mut self.tracker.as_mut().expect("`changes` has run").reported.causes)
     }
 
+    /// What [`Follower::take_causes`] would return.
+    #[cfg(feature = "serve")]
+    pub(crate) fn causes(&self) -> &super::changes::Causes {
+        &self.tracker.as_ref().expect("`changes` has run").reported.causes
+    }
+
     /// Whether [`Follower::changes`] has reported the instances of a lease as late. `None` if it has none.
     #[cfg(feature = "serve")]
     pub(crate) fn shows_late(&self, lease: i64) -> Option<bool> {

@@ -1,9 +1,10 @@
-//! Many agents under random faults (V6). Each round ends the faults of the last one and begins new ones. While these last, the other
+//! Many agents under random faults (V6 to V8). Each round ends the faults of the last one and begins new ones. While these last, the other
 //! agents must converge. `TENURE_SEED` chooses other faults.
 
 mod checks;
 mod faults;
 mod machine;
+mod proxy;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -39,6 +40,28 @@ fn the_checks_find_an_instance_that_stays_healthy() {
         let (_cluster, machines) = start(2).await;
         machines[0].note_offline();
         sleep(2 * TTL).await;
+    });
+}
+
+#[test]
+#[should_panic(expected = "has emptied")]
+fn the_checks_find_a_proxy_without_endpoints() {
+    simulate(async || {
+        let (_cluster, machines) = start(1).await;
+        machines[0].report(false).await;
+        sleep(TTL).await;
+    });
+}
+
+#[test]
+#[should_panic(expected = "the proxy of a0 lists a1 as healthy")]
+fn the_checks_find_a_proxy_with_a_failed_endpoint() {
+    simulate(async || {
+        let (_cluster, machines) = start(2).await;
+        machines[1].report(false).await;
+        sleep(TTL).await;
+        machines[0].proxy.as_ref().unwrap().listed.replace(Some(["a1".to_owned()].into()));
+        sleep(TTL).await;
     });
 }
 

@@ -9,6 +9,7 @@ mod response;
 
 use std::{
     collections::{BTreeMap, HashMap},
+    mem,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -19,7 +20,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub(in crate::serve) use self::{list::List, response::CachedResponse};
+pub(in crate::serve) use self::{
+    list::{List, ServiceQueue},
+    response::CachedResponse,
+};
 pub(in crate::serve) use super::index::Scope;
 use super::{history::History, index::SavedIndexes};
 use crate::{
@@ -27,16 +31,16 @@ use crate::{
         instance::CheckedInstance,
         problem::{Problem, Result},
     },
-    services::{Change, Instance, Services, check_name},
+    services::{Change, Follower, Instance, Services, check_name},
 };
 
 /// The cluster confirms a copy more often than this while it is available.
 pub(in crate::serve) const OUTDATED_AFTER: Duration = Duration::from_secs(10);
 
 const AGE_EVERY: Duration = Duration::from_secs(1);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+pub(in crate::serve) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The server logs each refusal.
-const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(10);
+pub(in crate::serve) const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(10);
 
 /// Stored responses are a second copy of the list, so only those that callers still ask for should exist.
 const RESPONSES_KEPT_FOR: Duration = Duration::from_secs(30);
@@ -128,8 +132,7 @@ impl Catalog {
     /// The date of what the agent can answer without the cluster: the saved copy, or else its own instances of the service.
     async fn fallback(&self, service: Option<&str>) -> Option<Instant> {
         let started_at = self.until_started().await;
-        let saved =
-            [None, service].into_iter().find_map(|name| self.saved().get(&name.map(str::to_owned)).copied());
+        let saved = self.saved_date(service);
         // The read may have succeeded in the meantime.
         let read = self.all.borrow().clone().and_then(Result::ok);
         let has_own =
@@ -150,21 +153,33 @@ impl Catalog {
 
     /// Whether this process has read the list of a service, or of all, from the cluster.
     pub(in crate::serve) fn has_read(&self, service: Option<&str>) -> bool {
-        let single = || self.singles().get(service?)?.0.borrow().clone();
-        matches!(*self.all.borrow(), Some(Ok(_))) || matches!(single(), Some(Ok(_)))
+        self.read_date(service).is_some()
+    }
+
+    /// When the cluster last confirmed the copy of a service, or of all. `None` if there is not even a saved one.
+    pub(in crate::serve) fn copy_date(&self, service: Option<&str>) -> Option<Instant> {
+        self.read_date(service).or_else(|| self.saved_date(service))
+    }
+
+    fn read_date(&self, service: Option<&str>) -> Option<Instant> {
+        let all = date_of(&self.all.borrow());
+        all.or_else(|| date_of(&self.singles().get(service?)?.0.borrow()))
+    }
+
+    fn saved_date(&self, service: Option<&str>) -> Option<Instant> {
+        [None, service].into_iter().find_map(|name| self.saved().get(&name.map(str::to_owned)).copied())
     }
 
     /// Whether the agent's user may not read all services.
-    fn is_limited(&self) -> bool {
+    pub(in crate::serve) fn is_limited(&self) -> bool {
         matches!(&*self.all.borrow(), Some(Err(problem)) if problem.is_forbidden())
     }
 
     pub(in crate::serve) fn coverage(&self) -> Coverage {
-        let confirmed_at = |status: &SyncStatus| status.as_ref()?.as_ref().ok().copied();
         let mut coverage = self.saved().clone();
-        coverage.extend(confirmed_at(&self.all.borrow()).map(|at| (None, at)));
+        coverage.extend(date_of(&self.all.borrow()).map(|at| (None, at)));
         for (name, (status, _)) in &*self.singles() {
-            coverage.extend(confirmed_at(&status.borrow()).map(|at| (Some(name.clone()), at)));
+            coverage.extend(date_of(&status.borrow()).map(|at| (Some(name.clone()), at)));
         }
         coverage
     }
@@ -332,16 +347,35 @@ impl Catalog {
         follower.has_checks = true;
         let first = follower.changes().await;
         let mut history = History::start(&self.services.client, &follower);
-        let explanation = history.explain(&mut follower).await;
-        self.list().replace(service, first, explanation);
+        history.look_up(follower.take_causes()).await;
+        self.list().replace(service, first, history.explain(&follower));
+        self.list().note_first_read();
         self.take_saved(service);
+        let has_preview = self.list().has_preview();
         let update = async {
+            // It collects changes only while the history is asked, which has a time limit.
+            let mut next_batch = Vec::new();
             loop {
                 let age = follower.age().await;
                 sync_status.send_replace(Some(Ok(Instant::now() - age)));
-                let changes = timeout(AGE_EVERY, follower.changes()).await.unwrap_or_default();
-                let explanation = history.explain(&mut follower).await;
-                self.list().update(changes, explanation);
+                let mut batch = mem::take(&mut next_batch);
+                if batch.is_empty() {
+                    batch = timeout(AGE_EVERY, self.receive(&mut follower)).await.unwrap_or_default();
+                }
+                let causes = follower.take_causes();
+                let keep_receiving = async {
+                    loop {
+                        next_batch.extend(self.receive(&mut follower).await);
+                    }
+                };
+                tokio::select! {
+                    biased;
+                    () = history.look_up(causes) => {}
+                    () = keep_receiving, if has_preview => {}
+                }
+                let mut list = self.list();
+                list.update(batch, history.explain(&follower));
+                list.trim_preview(service, &next_batch);
             }
         };
         let problem = tokio::select! {
@@ -350,6 +384,13 @@ impl Catalog {
         };
         self.list().clear(service);
         problem
+    }
+
+    /// Waits for changes, and shows them to xDS at once. It is cancel-safe.
+    async fn receive(&self, follower: &mut Follower) -> Vec<Change> {
+        let changes = follower.changes().await;
+        self.list().add_to_preview(&changes, follower.causes().instances.is_reload);
+        changes
     }
 
     async fn until_forbidden(
@@ -379,6 +420,10 @@ pub(in crate::serve) fn check_age(age: Duration, max: Option<Duration>) -> Resul
             age.as_secs()
         ))),
     }
+}
+
+fn date_of(status: &SyncStatus) -> Option<Instant> {
+    status.as_ref()?.as_ref().ok().copied()
 }
 
 async fn settled(mut sync_status: watch::Receiver<SyncStatus>) -> Result<Instant> {

@@ -52,10 +52,8 @@ impl History {
         }
     }
 
-    /// Explains the changes that the follower has returned since the last call. Call it regularly, because answers can arrive later.
-    pub(super) async fn explain(&mut self, follower: &mut Follower) -> Explanation {
-        let Causes { instances, maintenance, leases } = follower.take_causes();
-        let is_first = mem::take(&mut self.is_first);
+    /// Waits a moment for the positions of a batch of changes.
+    pub(super) async fn look_up(&self, Causes { instances, maintenance, leases }: Causes) {
         let answers = async {
             join!(
                 self.instances.look_up(instances),
@@ -63,12 +61,18 @@ impl History {
                 self.lateness.look_up(leases),
             )
         };
-        let _ = timeout(if is_first { FIRST_WAIT_MAX } else { WAIT_MAX }, answers).await;
+        let _ = timeout(if self.is_first { FIRST_WAIT_MAX } else { WAIT_MAX }, answers).await;
+    }
+
+    /// Explains the changes that were looked up. Call it regularly, because answers can arrive later.
+    pub(super) fn explain(&mut self, follower: &Follower) -> Explanation {
+        let is_first = mem::take(&mut self.is_first);
         let is_complete = self.instances.is_complete() && self.maintenance.is_complete();
         let Some(has_timeline) = self.lateness.has_timeline().filter(|_| is_complete) else {
             return Explanation::default();
         };
-        let lateness = (Source::Lateness, self.lateness.take(|lease| follower.shows_late(lease)));
+        let lateness = self.lateness.take(|lease| follower.shows_late(lease), &follower.causes().leases);
+        let lateness = (Source::Lateness, lateness);
         let positions = vec![self.instances.take(), self.maintenance.take(), lateness];
         Explanation { positions, is_first, lacks_timeline: !has_timeline }
     }

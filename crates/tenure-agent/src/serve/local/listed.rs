@@ -2,8 +2,8 @@
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
-use super::{Local, OwnInstance, split_id, table::Entry};
-use crate::services::{Change, CheckStatus, Instance, Stage};
+use super::{Local, NODE_MAINTENANCE, OwnInstance, definition::NODE, split_id, table::Entry};
+use crate::services::{Change, CheckStatus, Instance, Level, Stage};
 
 impl OwnInstance {
     pub(in crate::serve) fn of(instance: &Instance) -> OwnInstance {
@@ -17,6 +17,25 @@ impl Local {
         let key = split_id(&name.id).0;
         self.table().entries.get(key).filter(|entry| is_listed(entry, name))?;
         self.instance(key).map(|(instance, checks)| Change::checked(instance, checks))
+    }
+
+    /// Whether the instance exists, and passes its checks and those of the node. `None` if that depends on the first result of a probe.
+    pub(in crate::serve) fn passes(&self, name: &OwnInstance) -> Option<bool> {
+        let table = self.table();
+        let own = table.entries.get(split_id(&name.id).0).filter(|entry| is_listed(entry, name));
+        if own.is_none() || self.node_checks.borrow().iter().any(|check| *check.id == *NODE_MAINTENANCE) {
+            return Some(false);
+        }
+        let mut passes = Some(true);
+        let entries = own.into_iter().chain(table.entries.get(NODE));
+        for (check, outcome) in entries.flat_map(|entry| entry.checks.iter().zip(entry.outcomes())) {
+            match outcome {
+                Some(outcome) if outcome.level != Level::Critical => {}
+                None if !check.has_ttl => passes = None,
+                _ => return Some(false),
+            }
+        }
+        passes
     }
 
     /// A number that changes with [`Local::as_listed`], and is much cheaper. `None` if another process has taken over the instance.

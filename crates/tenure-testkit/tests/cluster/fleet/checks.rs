@@ -8,20 +8,24 @@ use tokio::time::{Instant, sleep};
 
 use super::machine::{CATCH_UP_TIME, Machine, SPREAD_TIME};
 
-/// Runs forever. Panics if an application has a failed instance in its list after the deadline.
+/// Runs forever. Panics if an application or a proxy has a failed instance in its list after the deadline.
 pub(super) async fn check_deadlines(machines: Vec<Rc<Machine>>) {
     loop {
         for owner in machines.iter().filter(|machine| !is_healthy(machine)) {
             for observer in machines.iter().filter(|machine| machine.service == owner.service) {
-                let is_listed = observer.listed.borrow().iter().any(|ids| ids.contains(&owner.host));
-                if let Some(deadline) = observer.deadline_for(owner).filter(|_| is_listed) {
+                let Some(deadline) = observer.deadline_for(owner) else { continue };
+                let check = |reader, listed: &Option<BTreeSet<String>>, deadline| {
                     assert!(
-                        Instant::now() <= deadline,
-                        "{} lists {} as healthy, {:?} after the deadline",
+                        Instant::now() <= deadline || listed.iter().all(|ids| !ids.contains(&owner.host)),
+                        "the {reader} of {} lists {} as healthy, {:?} after the deadline",
                         observer.host,
                         owner.host,
-                        deadline.elapsed()
+                        Instant::now() - deadline
                     );
+                };
+                check("application", &observer.listed.borrow(), deadline);
+                if let Some(proxy) = observer.proxy.as_ref().filter(|proxy| proxy.is_served.get()) {
+                    check("proxy", &proxy.listed.borrow(), deadline.max(observer.recovered_at.get()));
                 }
             }
         }
@@ -35,18 +39,27 @@ pub(super) async fn wait_for_agreement(machines: &[Rc<Machine>]) {
     eventually_within(CATCH_UP_TIME, "the agents agree", async || {
         // A comparison is expensive.
         sleep(SPREAD_TIME / 2).await;
-        online.iter().try_for_each(|observer| compare_list(observer, machines))?;
+        online.iter().try_for_each(|observer| compare_list(observer, &observer.listed.borrow(), machines))?;
         compare_answers(&online).await
+    })
+    .await;
+    eventually_within(CATCH_UP_TIME, "the proxies agree", async || {
+        let mut proxies = online.iter().filter_map(|observer| Some((observer, observer.proxy.as_ref()?)));
+        proxies.try_for_each(|(observer, proxy)| compare_list(observer, &proxy.listed.borrow(), machines))
     })
     .await;
     tracing::info!("{} agents agree", online.len());
 }
 
-fn compare_list(observer: &Machine, machines: &[Rc<Machine>]) -> Result<(), String> {
+fn compare_list(
+    observer: &Machine,
+    listed: &Option<BTreeSet<String>>,
+    machines: &[Rc<Machine>],
+) -> Result<(), String> {
     let healthy =
         machines.iter().filter(|machine| machine.service == observer.service && is_healthy(machine));
     let healthy: BTreeSet<_> = healthy.map(|machine| machine.host.clone()).collect();
-    match &*observer.listed.borrow() {
+    match listed {
         Some(listed) if *listed == healthy => Ok(()),
         listed => {
             Err(format!("{} lists {listed:?}, but the healthy instances are {healthy:?}", observer.host))

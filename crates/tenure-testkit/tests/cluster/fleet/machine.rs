@@ -13,6 +13,9 @@ use tenure_testkit::{TestAgent, TestCluster};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 
+use super::proxy::Proxy;
+use crate::agent::xds::client::free_address;
+
 pub(super) const TTL: Duration = Duration::from_secs(10);
 const CRITICAL_AFTER: Duration = Duration::from_secs(5);
 /// Short enough for instances to be removed within a round.
@@ -31,12 +34,15 @@ pub(super) struct Machine {
     pub(super) agent: TestAgent,
     /// The healthy instances in the last answer to the application. `None` after an error.
     pub(super) listed: RefCell<Option<BTreeSet<String>>>,
+    pub(super) proxy: Option<Proxy>,
     pub(super) is_running: Cell<bool>,
     /// How long its instance stays healthy without the agent.
     healthy_for: Duration,
     offline_since: Cell<Option<Instant>>,
     failing_since: Cell<Option<Instant>>,
     caught_up_at: Cell<Instant>,
+    /// Until then, its proxy may keep instances that have expired (V8).
+    pub(super) recovered_at: Cell<Instant>,
 }
 
 impl Machine {
@@ -44,11 +50,13 @@ impl Machine {
         let host = format!("a{number}");
         let like_consul = number % 2 == 1;
         let critical_after = (number % 3 == 2).then_some(CRITICAL_AFTER);
+        let xds = (number % 4 < 2).then(free_address);
         let mut endpoints = cluster.endpoints(&host, cluster.members());
         endpoints.shuffle(&mut rand::rng());
         let client = move || Client::new(&endpoints, Options::default()).expect("the endpoints are valid");
         let agent = cluster.launch_agent(&host, client, |settings| {
             settings.address = Some(format!("127.0.1.{number}"));
+            settings.xds = xds;
             settings.ttl = TTL;
             settings.grace = GRACE;
             settings.like_consul = like_consul;
@@ -61,22 +69,29 @@ impl Machine {
             like_consul,
             agent,
             listed: RefCell::default(),
+            proxy: xds.map(|_| Proxy::default()),
             is_running: Cell::new(true),
             healthy_for: critical_after.unwrap_or(TTL),
             offline_since: Cell::default(),
             failing_since: Cell::default(),
             caught_up_at: Cell::new(Instant::now()),
+            recovered_at: Cell::new(Instant::now()),
         });
         machine.register().await;
         spawn_local(Rc::clone(&machine).follow());
+        let own = Rc::clone(&machine);
+        spawn_local(async move {
+            if let Some((proxy, address)) = own.proxy.as_ref().zip(xds) {
+                proxy.follow(address, &own.service).await;
+            }
+        });
         machine
     }
 
     /// Only reports change the status of the check, because its TTL is longer than a run.
     pub(super) async fn register(&self) {
         self.failing_since.set(None);
-        let instance =
-            json!({"Name": self.service, "ID": self.host, "Check": {"TTL": "2h", "Status": "passing"}});
+        let instance = json!({"Name": self.service, "ID": self.host, "Port": 80, "Check": {"TTL": "2h", "Status": "passing"}});
         self.agent.put("/v1/agent/service/register", instance).await.ok();
     }
 
@@ -119,6 +134,7 @@ impl Machine {
 
     pub(super) fn note_interruption(&self) {
         self.caught_up_at.set(Instant::now() + CATCH_UP_TIME);
+        self.recovered_at.set(Instant::now() + 2 * CATCH_UP_TIME);
     }
 
     pub(super) fn is_online(&self) -> bool {

@@ -3,6 +3,7 @@
 
 mod given;
 mod pins;
+mod preview;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +12,8 @@ use std::{
 
 use tokio::sync::watch;
 
-use self::pins::Pin;
+pub(in crate::serve) use self::preview::ServiceQueue;
+use self::{pins::Pin, preview::Preview};
 use super::response::CachedResponse;
 use crate::{
     serve::{
@@ -31,6 +33,8 @@ pub(in crate::serve) struct List {
     /// The index of services without instances: when the last one was removed from `services`.
     missing_index: u64,
     pins: BTreeMap<OwnInstance, Pin>,
+    /// Only with xDS.
+    preview: Option<Preview>,
     /// The revision at which the newest instance was created.
     created_max: i64,
     members: watch::Sender<u64>,
@@ -61,6 +65,7 @@ impl List {
             services: BTreeMap::new(),
             missing_index: first,
             pins: BTreeMap::new(),
+            preview: None,
             created_max: 0,
             members,
             everything,
@@ -194,6 +199,9 @@ impl List {
         // They can have the old revisions.
         listing.responses = Default::default();
         if is_change {
+            if let Some(preview) = &self.preview {
+                preview.changed.add(&name);
+            }
             self.note_change(Scope::Service(name.clone()));
             self.note_change(Scope::Everything);
         }
@@ -257,6 +265,7 @@ impl List {
         let gone = Vec::from_iter(self.instances().chain(self.hidden_instances()).filter(is_gone).cloned());
         all.extend(gone.into_iter().rev().map(Change::removal));
         self.update(all, explanation);
+        self.trim_preview(service, &[]);
     }
 
     fn entry(&mut self, name: &str) -> &mut Listing {

@@ -85,14 +85,20 @@ impl Lateness {
     }
 
     /// Takes the events up to the first one that the copy does not show yet. `shows_late` returns `None` for a lease without instances.
-    pub(super) fn take(&self, shows_late: impl Fn(i64) -> Option<bool>) -> Positions {
+    /// It already reports the changes in `next_batch`, which the copy lacks.
+    pub(super) fn take(
+        &self,
+        shows_late: impl Fn(i64) -> Option<bool>,
+        next_batch: &BTreeSet<(i64, bool)>,
+    ) -> Positions {
         let mut found = Positions::default();
         self.state.send_if_modified(|State { events, floor, .. }| {
             let last: BTreeMap<_, _> = events.iter().map(|event| (event.lease, event.position)).collect();
             let is_ahead = |event: &Event| {
-                last[&event.lease] == event.position
-                    && shows_late(event.lease) == Some(!event.is_late)
-                    && event.read_at.elapsed() < HOLD_MAX
+                next_batch.contains(&(event.lease, event.is_late))
+                    || last[&event.lease] == event.position
+                        && shows_late(event.lease) == Some(!event.is_late)
+                        && event.read_at.elapsed() < HOLD_MAX
             };
             for event in events.drain(..events.iter().position(is_ahead).unwrap_or(events.len())) {
                 event.services.iter().for_each(|service| found.add(Some(service), event.position));

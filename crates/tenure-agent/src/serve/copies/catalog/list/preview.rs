@@ -1,0 +1,113 @@
+//! The list as xDS reads it. The list itself shows a change only once the cluster's history has given it an index. xDS needs no index, so it
+//! gets a *preview* of the changes that are still waiting.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::{Arc, Mutex},
+};
+
+use tokio::{sync::Notify, time::Instant};
+
+use super::List;
+use crate::{
+    serve::{instance::CheckedInstance, local::OwnInstance},
+    services::Change,
+};
+
+pub(super) struct Preview {
+    /// By the service's name in lower case. `None` is a removal.
+    waiting: BTreeMap<String, BTreeMap<OwnInstance, Option<Arc<CheckedInstance>>>>,
+    pub(super) changed: Arc<ServiceQueue>,
+    received_at: Option<Instant>,
+    has_reloaded: bool,
+}
+
+/// Names of services in lower case, for one reader. It has each name at most once.
+#[derive(Default)]
+pub(in crate::serve) struct ServiceQueue {
+    names: Mutex<BTreeSet<String>>,
+    pub(in crate::serve) added: Notify,
+}
+
+impl ServiceQueue {
+    pub(in crate::serve) fn add(&self, service: &str) {
+        self.names.lock().expect("nothing panics while it is locked").insert(service.to_ascii_lowercase());
+        self.added.notify_one();
+    }
+
+    pub(in crate::serve) fn take(&self) -> BTreeSet<String> {
+        mem::take(&mut self.names.lock().expect("nothing panics while it is locked"))
+    }
+}
+
+impl List {
+    /// The result reports all services, and then those for which [`List::latest`] may have changed.
+    pub(in crate::serve) fn start_preview(&mut self) -> Arc<ServiceQueue> {
+        let queue = Arc::new(ServiceQueue::default());
+        self.services.keys().for_each(|name| queue.add(name));
+        let changed = Arc::clone(&queue);
+        self.preview =
+            Some(Preview { waiting: BTreeMap::new(), changed, received_at: None, has_reloaded: false });
+        queue
+    }
+
+    pub(in crate::serve) fn has_preview(&self) -> bool {
+        self.preview.is_some()
+    }
+
+    /// The instances of a service, with the changes that are still waiting. The name must be in lower case.
+    pub(in crate::serve) fn latest(&self, service: &str) -> Vec<Arc<CheckedInstance>> {
+        let mut instances = self.shared(Some(service));
+        if let Some(waiting) = self.preview.as_ref().and_then(|preview| preview.waiting.get(service)) {
+            let unpinned =
+                BTreeMap::from_iter(waiting.iter().filter(|(name, _)| !self.pins.contains_key(name)));
+            instances.retain(|one| !unpinned.contains_key(&OwnInstance::of(one)));
+            instances.extend(unpinned.into_values().flatten().cloned());
+        }
+        instances
+    }
+
+    /// When the last change arrived from the cluster.
+    pub(in crate::serve) fn received_at(&self) -> Option<Instant> {
+        self.preview.as_ref()?.received_at
+    }
+
+    /// Whether all instances were read again since the last call, as after a restore of the cluster.
+    pub(in crate::serve) fn take_reloaded(&mut self) -> bool {
+        self.preview.as_mut().is_some_and(|preview| mem::take(&mut preview.has_reloaded))
+    }
+
+    pub(in crate::serve) fn note_first_read(&mut self) {
+        if let Some(preview) = &mut self.preview {
+            preview.received_at = Some(Instant::now());
+        }
+    }
+
+    pub(in crate::serve) fn add_to_preview(&mut self, changes: &[Change], is_reload: bool) {
+        let Some(preview) = self.preview.as_mut().filter(|_| !changes.is_empty()) else { return };
+        preview.received_at = Some(Instant::now());
+        preview.has_reloaded |= is_reload;
+        for Change { instance, is_removed, checks, revisions } in changes.iter().cloned() {
+            let name = OwnInstance::of(&instance);
+            let new = (!is_removed).then(|| Arc::new(CheckedInstance::stored(instance, checks, revisions)));
+            preview.changed.add(&name.service);
+            preview.waiting.entry(name.service.to_ascii_lowercase()).or_default().insert(name, new);
+        }
+    }
+
+    /// Forgets the waiting changes of a service, or of all, except for the instances in `kept`.
+    pub(in crate::serve) fn trim_preview(&mut self, service: Option<&str>, kept: &[Change]) {
+        let Some(Preview { waiting, changed, .. }) = &mut self.preview else { return };
+        let kept = BTreeSet::from_iter(kept.iter().map(|one| OwnInstance::of(&one.instance)));
+        waiting.retain(|key, instances| {
+            let count = instances.len();
+            instances
+                .retain(|name, _| service.is_some_and(|only| name.service != only) || kept.contains(name));
+            if instances.len() < count {
+                changed.add(key);
+            }
+            !instances.is_empty()
+        });
+    }
+}
