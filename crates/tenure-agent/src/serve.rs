@@ -1,4 +1,4 @@
-//! The server of `tenure agent`: services, configuration and web sessions over HTTP and DNS, for programs in any language.
+//! The server of `tenure agent`: services, configuration and web sessions over HTTP, DNS and xDS, for programs in any language.
 //!
 //! The agent is an ordinary client of the cluster, and uses the same keys as the rest of this crate. It checks health where the service
 //! runs, renews its lease, and answers reads from copies that watches keep up to date.
@@ -42,6 +42,7 @@ mod settings;
 mod state_dir;
 mod tokens;
 mod uuid;
+mod xds;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -55,7 +56,7 @@ pub use self::{
     consul_store::keys::CONSUL_PREFIX,
     nodes::Ending,
     settings::{Listen, Settings, StartError},
-    tokens::Role,
+    tokens::{Role, read_token},
 };
 
 /// The time in which the response to `leave` is sent, before the sockets close.
@@ -81,6 +82,8 @@ impl Agent {
         let listeners = listen::bind(&settings, certificate.as_ref()).await?;
         let dns = dns::bind(&settings)?;
         settings.dns = dns.as_ref().map(|sockets| sockets.address);
+        let xds = xds::bind(&settings)?;
+        settings.xds = xds.as_ref().map(|port| port.address);
         let context = Arc::new(Context::new(client, settings, state_dir, tokens, certificate).await?);
         let mut tasks = JoinSet::new();
         // The instances may wait for the node's name.
@@ -118,12 +121,16 @@ impl Agent {
             tasks.spawn(Arc::clone(&context.sessions).start_early(context.client.clone()));
         }
         let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
-        let needs_tokens = listeners.iter().any(|listener| !listener.policy.is_open);
+        let needs_tokens = listeners.iter().any(|listener| !listener.policy.is_open)
+            || xds.as_ref().is_some_and(|port| !port.policy.is_open);
         for listener in listeners {
             tasks.spawn(listener.serve(Arc::clone(&context)));
         }
         if let Some(sockets) = dns {
             tasks.spawn(sockets.serve(Arc::clone(&context)));
+        }
+        if let Some(port) = xds {
+            tasks.spawn(port.serve(Arc::clone(&context)));
         }
         Ok(Agent { context, saved_copy, urls, needs_tokens, tasks })
     }
@@ -136,6 +143,11 @@ impl Agent {
     /// The address on which the agent serves DNS, or `None` if DNS is disabled.
     pub fn dns_address(&self) -> Option<SocketAddr> {
         self.context.settings.dns
+    }
+
+    /// The address on which the agent serves xDS, or `None` if xDS is disabled.
+    pub fn xds_address(&self) -> Option<SocketAddr> {
+        self.context.settings.xds
     }
 
     /// The name of the agent's node. Its instances have the ID `ID@NODE` in the cluster.

@@ -75,13 +75,13 @@ impl Certificate {
         Arc::clone(&self.current.read().expect("nothing panics while it is locked"))
     }
 
-    pub(super) fn acceptor(self: &Arc<Self>) -> TlsAcceptor {
+    pub(super) fn acceptor(self: &Arc<Self>, alpn_protocols: &[&str]) -> TlsAcceptor {
         let mut config = ServerConfig::builder_with_provider(Arc::new(tenure_x509::provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports them")
             .with_no_client_auth()
             .with_cert_resolver(Arc::<Certificate>::clone(self));
-        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
+        config.alpn_protocols = alpn_protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         Arc::new(config).into()
     }
 }

@@ -126,7 +126,7 @@ impl Context {
             sets: Sets::new(client.clone()),
             changes: Changes::new(client.clone()),
             leader_poll: Arc::new(LeaderPoll::new(client.clone())),
-            metrics: Metrics::new(),
+            metrics: Metrics::new(&settings),
             connections: Arc::new(Semaphore::new(settings.connection_count_max)),
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),

@@ -15,7 +15,7 @@ use std::{
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink},
+    io::{AsyncWriteExt, copy, sink},
     net::{TcpListener, UnixListener, UnixStream},
     task::JoinSet,
     time::{sleep, timeout},
@@ -27,7 +27,7 @@ use super::{
     certificate::Certificate,
     context::Context,
     http::access::ListenerPolicy,
-    ports::{ACCEPT_PAUSE, at_free_port, bind_tcp},
+    ports::{ACCEPT_PAUSE, HANDSHAKE_TIME_MAX, Stream, at_free_port, bind_tcp},
     routes,
     settings::{Listen, Settings, StartError, is_loopback},
 };
@@ -36,7 +36,6 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 
 /// A connection is closed if no complete header arrives for this long. Go's clients and nginx close idle connections earlier.
 const IDLE_MAX: Duration = Duration::from_secs(120);
-const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a closed connection is still read. Unread data would reset it, and the client would lose the response.
 const LINGER_MAX: Duration = Duration::from_secs(5);
@@ -57,17 +56,15 @@ enum Socket {
     Unix(UnixListener, PathBuf),
 }
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
-
 pub(super) async fn bind(
     settings: &Settings,
     certificate: Option<&Arc<Certificate>>,
 ) -> Result<Vec<Listener>, StartError> {
     let mut listeners = Vec::new();
     for listen in &settings.listen {
-        let tls = certificate.filter(|_| settings.uses_tls(listen)).map(Certificate::acceptor);
+        let tls = certificate
+            .filter(|_| settings.uses_tls(listen))
+            .map(|certificate| certificate.acceptor(&["http/1.1", "http/1.0"]));
         let (socket, url, is_local) = match listen {
             Listen::Tcp { address, .. } => {
                 let (socket, bound) = at_free_port(*address, settings, "--listen", bind_tcp)?;
@@ -83,12 +80,7 @@ pub(super) async fn bind(
             }
         };
         let checks_host = tls.is_none() && matches!(socket, Socket::Tcp(_));
-        let policy = ListenerPolicy {
-            is_local,
-            is_open: is_local && !settings.requires_tokens,
-            checks_host,
-            refuses_partial_answers: settings.like_consul,
-        };
+        let policy = ListenerPolicy { checks_host, ..ListenerPolicy::new(settings, is_local) };
         listeners.push(Listener { url, policy, socket, tls });
     }
     Ok(listeners)

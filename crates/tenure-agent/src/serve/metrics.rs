@@ -1,8 +1,12 @@
 //! The metrics of an agent. docs/reference/agent.md names those that operators should watch.
 
+mod xds;
+
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry, TextEncoder, core::Collector};
 use tenure_x509::Expiry;
 
+use self::xds::XdsMetrics;
+use super::settings::Settings;
 use crate::reports::problems::{Area, Report};
 
 /// Only problems of these kinds have their names in a label. Other names, such as those of leases, change too often.
@@ -16,12 +20,11 @@ pub(super) struct Metrics {
     pub(super) requests: IntCounterVec,
     pub(super) dns_queries: IntCounterVec,
     pub(super) refused_connections: IntCounter,
+    xds: Option<XdsMetrics>,
 }
 
 impl Metrics {
-    pub(super) fn new() -> Metrics {
-        let counters =
-            |name, help, labels| IntCounterVec::new(options(name, help), labels).expect("valid names");
+    pub(super) fn new(settings: &Settings) -> Metrics {
         let refused = options(
             "refused_connections_total",
             "Connections that were closed because of --max-connections.",
@@ -30,7 +33,12 @@ impl Metrics {
             requests: counters("http_requests_total", "HTTP requests.", &["route", "status"]),
             dns_queries: counters("dns_queries_total", "DNS queries.", &["code"]),
             refused_connections: IntCounter::with_opts(refused).expect("a valid name"),
+            xds: settings.xds.map(|_| XdsMetrics::new()),
         }
+    }
+
+    pub(super) fn xds(&self) -> &XdsMetrics {
+        self.xds.as_ref().expect("only the xDS port calls this")
     }
 
     /// The counters, these gauges with their names and help, the expiry of certificates, and the problems, in the format of Prometheus.
@@ -45,6 +53,9 @@ impl Metrics {
         add(Box::new(self.requests.clone()));
         add(Box::new(self.dns_queries.clone()));
         add(Box::new(self.refused_connections.clone()));
+        if let Some(xds) = &self.xds {
+            xds.register(add);
+        }
         for (name, help, value) in gauges {
             let gauge = Gauge::with_opts(options(name, help)).expect("a valid name");
             gauge.set(*value);
@@ -96,6 +107,10 @@ fn unchecked(report: &Report) -> GaugeVec {
         gauges.with_label_values(&[one.area.name(), one.obstacle.kind()]).set(1.0);
     }
     gauges
+}
+
+fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+    IntCounterVec::new(options(name, help), labels).expect("valid names")
 }
 
 fn options(name: &str, help: &str) -> Opts {

@@ -1,16 +1,26 @@
-//! Binds the ports for HTTP and DNS.
+//! Binds the ports for HTTP, DNS and xDS.
 
 use std::{io, net::SocketAddr, time::Duration};
 
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpSocket},
+};
 
 use super::settings::{Settings, StartError};
 
 /// The pause after a connection could not be accepted, for example because there are no file descriptors.
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+pub(super) const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// How many connections can wait to be accepted. Thousands of clients reconnect together after a restart.
 const BACKLOG: u32 = 4096;
+
+/// An accepted connection, with or without TLS.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// Binds an address. If it is taken and the settings allow that, it binds another port.
 pub(super) fn at_free_port<T>(

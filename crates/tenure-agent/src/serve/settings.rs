@@ -26,11 +26,13 @@ pub struct Settings {
     pub listen: Vec<Listen>,
     /// The address for DNS, or `None` to disable it. The default is `127.0.0.1:8600`.
     pub dns: Option<SocketAddr>,
+    /// The address for xDS, which is disabled by default. It has the same rules for TLS and tokens as an address for HTTP.
+    pub xds: Option<SocketAddr>,
     /// If a port is taken, a free one is used.
     pub moves_ports: bool,
     /// The files of the certificate and its key.
     pub tls: Option<(PathBuf, PathBuf)>,
-    /// Allows HTTP without TLS on addresses other than loopback.
+    /// Allows HTTP and xDS without TLS on addresses other than loopback.
     pub allows_plain_http: bool,
     /// Allows DNS on an address other than loopback. DNS has no authentication, so other machines can then see all services.
     pub allows_remote_dns: bool,
@@ -127,6 +129,7 @@ impl Settings {
             state_dir: state_dir.into(),
             listen: vec![Listen::Tcp { address: loopback(8500), uses_tls: None }],
             dns: Some(loopback(8600)),
+            xds: None,
             moves_ports: false,
             tls: None,
             allows_plain_http: false,
@@ -163,7 +166,8 @@ impl Settings {
 
     pub(super) fn validate(&self) -> Result<(), StartError> {
         let invalid = |text: String| Err(StartError::Invalid(text));
-        for listen in &self.listen {
+        let xds = self.xds.map(|address| Listen::Tcp { address, uses_tls: None });
+        for listen in self.listen.iter().chain(&xds) {
             let Listen::Tcp { address, uses_tls } = listen else { continue };
             if *uses_tls == Some(true) && self.tls.is_none() {
                 return invalid(format!("https://{address} needs --tls-cert and --tls-key"));
@@ -287,6 +291,7 @@ mod tests {
             refusal(|settings| (settings.listen, settings.tls) = (all(), Some(Default::default()))),
             ""
         );
+        assert!(refusal(|settings| settings.xds = "[::]:8502".parse().ok()).contains("needs TLS"));
         assert!(refusal(|settings| settings.dns = "[::]:53".parse().ok()).contains("--allow-remote-dns"));
     }
 }

@@ -23,6 +23,7 @@ mod session_namespaces;
 mod sessions;
 mod set_indexes;
 mod tokens;
+pub(crate) mod xds;
 
 use std::time::Duration;
 

@@ -191,7 +191,7 @@ fn files_import_downwards_only() {
 }
 
 /// The protocols of the agent. Each can change without affecting the others.
-const PROTOCOLS: [&str; 3] = ["api", "consul", "dns"];
+const PROTOCOLS: [&str; 4] = ["api", "consul", "dns", "xds"];
 
 fn imports_between_protocols(repository: &Repository) -> Complaints {
     let modules = crates(repository).remove("crates/tenure-agent").unwrap_or_default();
@@ -218,11 +218,12 @@ fn the_protocols_of_the_agent_do_not_import_each_other() {
     let with_dns = |code| {
         [
             ("crates/tenure-agent/src/lib.rs", "mod serve;\n"),
-            ("crates/tenure-agent/src/serve.rs", "mod api;\nmod consul;\nmod dns;\nmod ports;\n"),
+            ("crates/tenure-agent/src/serve.rs", "mod api;\nmod consul;\nmod dns;\nmod ports;\nmod xds;\n"),
             ("crates/tenure-agent/src/serve/api.rs", ""),
             ("crates/tenure-agent/src/serve/consul.rs", ""),
             ("crates/tenure-agent/src/serve/ports.rs", ""),
             ("crates/tenure-agent/src/serve/dns.rs", code),
+            ("crates/tenure-agent/src/serve/xds.rs", ""),
         ]
     };
     judge(

@@ -83,7 +83,7 @@ pub(in crate::serve) async fn metrics(Call { agent, query, .. }: Call) -> Result
         ("config_age_seconds", "Age of the oldest of these copies; 0 while all are current.", config_age),
         ("cached_sessions", "Web sessions in the cache.", session_count as f64),
         ("connections", "Open connections.", agent.connection_count() as f64),
-        ("waiting_requests", "Blocked queries and streams of events.", agent.wait_count() as f64),
+        ("waiting_requests", "Blocked queries, and streams of events or xDS.", agent.wait_count() as f64),
         ("problems_age_seconds", "Time since the last check for problems.", problems_age),
     ];
     let report = problems.as_ref().map(|checked| &checked.report);

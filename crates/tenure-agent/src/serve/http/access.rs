@@ -10,6 +10,7 @@ use hyper::{
 
 use crate::serve::{
     problem::{Problem, Result},
+    settings::Settings,
     tokens::{Role, Roles, Tokens},
 };
 
@@ -43,6 +44,17 @@ pub(in crate::serve) struct ListenerPolicy {
     pub(in crate::serve) checks_host: bool,
     /// See [`Caller::sees`].
     pub(in crate::serve) refuses_partial_answers: bool,
+}
+
+impl ListenerPolicy {
+    pub(in crate::serve) fn new(settings: &Settings, is_local: bool) -> ListenerPolicy {
+        ListenerPolicy {
+            is_local,
+            is_open: is_local && !settings.requires_tokens,
+            checks_host: false,
+            refuses_partial_answers: settings.like_consul,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -108,7 +120,15 @@ pub(in crate::serve) fn authorize(
     policy: ListenerPolicy,
     tokens: &Tokens,
 ) -> Result<Caller> {
-    let token = token(headers, need);
+    authorize_token(token(headers, need), need, policy, tokens)
+}
+
+pub(in crate::serve) fn authorize_token(
+    token: Option<&[u8]>,
+    need: Need,
+    policy: ListenerPolicy,
+    tokens: &Tokens,
+) -> Result<Caller> {
     let known = token.and_then(|token| tokens.roles(token));
     let roles = known.or(policy.is_open.then(|| Roles::default().with(Role::Admin)));
     let caller = Caller {
@@ -124,7 +144,7 @@ pub(in crate::serve) fn authorize(
 }
 
 /// On the routes of web sessions, `Authorization` belongs to the session.
-fn token(headers: &HeaderMap, need: Need) -> Option<&[u8]> {
+pub(in crate::serve) fn token(headers: &HeaderMap, need: Need) -> Option<&[u8]> {
     let own = ["tenure-token", "x-consul-token"].into_iter().filter_map(|name| headers.get(name));
     let bearer = || bearer(headers).filter(|_| !matches!(need, Need::Sessions | Need::SessionToken));
     own.map(|value| value.as_bytes()).find(|token| !token.is_empty()).or_else(|| bearer().map(str::as_bytes))

@@ -1,0 +1,136 @@
+//! Serves one ADS stream: checks its token, and connects its call, its protocol state and the feed.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use tenure_xds::{ADS_PATH, Kind, Notice, Stream, TOKEN_KEY, proto::DiscoveryRequest};
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status};
+
+use super::{
+    Server,
+    call::{Call, refusal},
+    log::{Peer, shorten},
+};
+use crate::{
+    names,
+    serve::http::access::{self, Need},
+};
+
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+
+/// For a first request that must bring the token. Anyone can send it, so it may take less memory.
+const ANONYMOUS_BYTES_MAX: usize = 128 << 10;
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For the ACK or NACK of endpoints. Clusters have no limit: Envoy answers only once it has their endpoints, which an outage can delay.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) async fn serve(server: Arc<Server>, mut call: Call, mut peer: Peer) {
+    let status = run(&server, &mut call, &mut peer).await.err().unwrap_or_else(|| Status::ok(""));
+    if !matches!(status.code(), Code::Ok | Code::Cancelled) {
+        server.agent.metrics.xds().count_failure(status.code());
+        server.failure_log.warn("an xDS stream has failed", &peer, status.message());
+    }
+    call.finish(&status);
+}
+
+async fn run(server: &Server, call: &mut Call, peer: &mut Peer) -> Result<(), Status> {
+    let path = call.request.uri().path();
+    if path != ADS_PATH {
+        return Err(Status::unimplemented(format!(
+            "{} is not supported; use ADS of xDS v3 with api_type GRPC, as `tenure xds bootstrap` does",
+            shorten(path)
+        )));
+    }
+    let _permit =
+        server.agent.start_waiting().map_err(|problem| Status::resource_exhausted(problem.message))?;
+    let late = |_| Status::deadline_exceeded(format!("no request has arrived for {FIRST_REQUEST_TIMEOUT:?}"));
+    match timeout(FIRST_REQUEST_TIMEOUT, admit(server, call, peer)).await.map_err(late)?? {
+        Some(first) => exchange(server, call, peer, first).await,
+        None => Ok(()),
+    }
+}
+
+/// Returns the first request, if the client may list services. A token in the headers takes precedence over one in that request.
+async fn admit(
+    server: &Server,
+    call: &mut Call,
+    peer: &mut Peer,
+) -> Result<Option<DiscoveryRequest>, Status> {
+    let in_headers = access::token(call.request.headers(), Need::ServiceLists).map(<[u8]>::to_vec);
+    let is_authorized = authorize(server, in_headers.as_deref()).is_ok();
+    let bytes_max = if is_authorized { REQUEST_BYTES_MAX } else { ANONYMOUS_BYTES_MAX };
+    let Some(mut first) = call.receive(bytes_max).await? else { return Ok(None) };
+    let node = first.node.take().unwrap_or_default();
+    peer.node = shorten(&node.id);
+    authorize(server, in_headers.as_deref().or(node.token().map(str::as_bytes)))?;
+    Ok(Some(first))
+}
+
+fn authorize(server: &Server, token: Option<&[u8]>) -> Result<(), Status> {
+    match access::authorize_token(token, Need::ServiceLists, server.policy, &server.agent.tokens) {
+        Ok(_) => Ok(()),
+        Err(problem) => Err(Status::permission_denied(format!(
+            "{}. `tenure xds bootstrap --token-file` sets {TOKEN_KEY} in the headers or in the node's metadata",
+            problem.message
+        ))),
+    }
+}
+
+async fn exchange(
+    server: &Server,
+    call: &mut Call,
+    peer: &Peer,
+    first: DiscoveryRequest,
+) -> Result<(), Status> {
+    let metrics = server.agent.metrics.xds();
+    let _counted = metrics.count_stream();
+    let mut subscriber = server.feed.subscriber();
+    let mut stream = Stream::new(|name| names::check(name).is_ok());
+    let mut answer_timeout = pin!(sleep(ANSWER_TIMEOUT));
+    let mut received = Some(first);
+    loop {
+        if let Some(request) = received.take()
+            && let Some(notice) = stream.receive(request, &mut subscriber).map_err(refusal)?
+        {
+            report(server, peer, notice);
+        }
+        while let Some((kind, response)) = stream.next_response(&mut subscriber) {
+            metrics.count_response(kind, response.resources.len());
+            call.send(response).await?;
+            if kind == Kind::Endpoints {
+                answer_timeout.set(sleep(ANSWER_TIMEOUT));
+            }
+        }
+        tokio::select! {
+            // An answer may have arrived in time while another response was sent.
+            biased;
+            request = call.receive(REQUEST_BYTES_MAX) => match request? {
+                Some(request) => received = Some(request),
+                None => return Ok(()),
+            },
+            () = &mut answer_timeout, if stream.awaits_answer(Kind::Endpoints) => {
+                let text = format!("the client has not acknowledged its endpoints for {ANSWER_TIMEOUT:?}");
+                return Err(Status::deadline_exceeded(text));
+            }
+            () = subscriber.changed() => {}
+        }
+    }
+}
+
+fn report(server: &Server, peer: &Peer, notice: Notice) {
+    match notice {
+        Notice::Rejected { kind, reason } => {
+            server.agent.metrics.xds().count_rejection(kind);
+            let detail = format!("{}: {reason}", kind.label());
+            server.rejection_log.warn("an xDS client has rejected a response", peer, &detail);
+        }
+        Notice::UnknownType(url) => {
+            server.failure_log.warn(
+                "an xDS client waits for a type that the agent does not serve",
+                peer,
+                &url,
+            );
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! gRPC calls to the xDS port that send and read only what the test tells them to.
+
+use std::net::SocketAddr;
+
+use bytes::{Buf, Bytes, BytesMut};
+use h2::client::SendRequest;
+use h2::{RecvStream, SendStream};
+use hyper::http::request::Builder;
+use prost::Message;
+use tenure_xds::proto::{DiscoveryRequest, DiscoveryResponse};
+use tenure_xds::{ADS_PATH, Kind};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::task::{JoinHandle, spawn_local};
+use tonic::Status;
+
+pub(super) struct Connection {
+    pub(super) calls: SendRequest<Bytes>,
+    /// It ends with the connection.
+    pub(super) task: JoinHandle<Result<(), h2::Error>>,
+}
+
+pub(super) struct Requests(pub(super) SendStream<Bytes>);
+
+pub(super) struct Responses {
+    body: RecvStream,
+    received: BytesMut,
+}
+
+pub(super) async fn socket(address: SocketAddr) -> Option<TcpStream> {
+    let socket = TcpStream::connect(address).await.ok()?;
+    // The kernel would wait in real time.
+    socket.set_nodelay(true).ok().map(|()| socket)
+}
+
+pub(super) fn head() -> Builder {
+    hyper::Request::post(format!("http://agent{ADS_PATH}")).header("content-type", "application/grpc")
+}
+
+pub(super) fn request(kind: Kind, names: &[&str]) -> DiscoveryRequest {
+    let resource_names = names.iter().map(|name| name.to_string()).collect();
+    DiscoveryRequest { type_url: kind.type_url().to_owned(), resource_names, ..Default::default() }
+}
+
+/// Starts a call on a new connection.
+pub(super) async fn call(address: SocketAddr, head: Builder) -> Option<(Requests, Responses)> {
+    Connection::open(address).await?.call(head).await
+}
+
+impl Connection {
+    pub(super) async fn open(address: SocketAddr) -> Option<Connection> {
+        Connection::over(socket(address).await?).await
+    }
+
+    pub(super) async fn over(socket: impl AsyncRead + AsyncWrite + Unpin + 'static) -> Option<Connection> {
+        // The window is so small that the kernel never has to hold data back.
+        let (calls, connection) =
+            h2::client::Builder::new().initial_window_size(4096).handshake(socket).await.ok()?;
+        Some(Connection { calls, task: spawn_local(connection) })
+    }
+
+    pub(super) async fn call(&self, head: Builder) -> Option<(Requests, Responses)> {
+        let head = head.body(()).expect("valid headers");
+        let (response, requests) = self.calls.clone().ready().await.ok()?.send_request(head, false).ok()?;
+        Some((
+            Requests(requests),
+            Responses { body: response.await.ok()?.into_body(), received: BytesMut::new() },
+        ))
+    }
+}
+
+impl Requests {
+    pub(super) fn send(&mut self, request: &DiscoveryRequest) {
+        let len = request.encoded_len() as u32;
+        // If the call has ended, its responses say why.
+        let _ =
+            self.0.send_data([&[0][..], &len.to_be_bytes(), &request.encode_to_vec()].concat().into(), false);
+    }
+}
+
+impl Responses {
+    /// The error is the status of the call, or `UNAVAILABLE` if the connection has ended.
+    pub(super) async fn next(&mut self) -> Result<DiscoveryResponse, Status> {
+        loop {
+            let end = self.received.get(1..5).map(|mut len| 5 + len.get_u32() as usize);
+            if let Some(end) = end.filter(|end| *end <= self.received.len()) {
+                return Ok(DiscoveryResponse::decode(&self.received.split_to(end)[5..]).expect("a response"));
+            }
+            let Some(Ok(data)) = self.body.data().await else {
+                let trailers = self.body.trailers().await.ok().flatten().unwrap_or_default();
+                assert!(!format!("{trailers:?}").contains("%20"), "Envoy would log this undecoded");
+                return Err(
+                    Status::from_header_map(&trailers).unwrap_or_else(|| Status::unavailable("closed"))
+                );
+            };
+            let _ = self.body.flow_control().release_capacity(data.len());
+            self.received.extend_from_slice(&data);
+        }
+    }
+}

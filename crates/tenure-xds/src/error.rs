@@ -1,0 +1,15 @@
+//! The mistakes of a client that end its stream.
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RequestError {
+    #[error("the request has {bytes} bytes, but the limit is {bytes_max}")]
+    TooLarge { bytes: usize, bytes_max: usize },
+    #[error("the request names {count} resources, but the limit is {count_max}")]
+    TooManyNames { count: usize, count_max: usize },
+    #[error("compressed requests are not supported")]
+    Compressed,
+    #[error("the request is not a DiscoveryRequest of xDS v3")]
+    Malformed,
+    #[error("the request has no type_url")]
+    NoType,
+}
