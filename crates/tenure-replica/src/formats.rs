@@ -79,6 +79,11 @@ impl Formats {
         self.announced.insert(member, None);
     }
 
+    /// Whether another member is connected, and has announced this format or a newer one.
+    pub(crate) fn is_known_by(&self, member: MemberId, format: u32) -> bool {
+        matches!(self.announced.get(&member), Some(Some(newest)) if *newest >= format)
+    }
+
     /// Whether the log has an older format than this member, and a member wants to keep it.
     pub(crate) fn is_held(&self, state: &State) -> bool {
         in_use(state) < self.own && state.members().any(|member| self.holding.contains(&member.id))

@@ -575,8 +575,11 @@ impl Replica {
         self.effects.push(Effect::Members(self.state.members().cloned().collect()));
     }
 
+    /// Drops a message that the receiver cannot decode, because it would close the connection.
     fn send(&mut self, to: MemberId, message: Message) {
-        self.effects.push(Effect::Send { to, message });
+        if message.needed_format().is_none_or(|format| self.formats.is_known_by(to, format)) {
+            self.effects.push(Effect::Send { to, message });
+        }
     }
 
     fn halt(&mut self, why: Halt) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tenure_proto::peer as pb;
 pub use tenure_proto::peer::{Raft, RaftKind};
+use tenure_state::command::{BOUNDED_FORMAT, STRICT_FORMAT};
 use tenure_state::ids::{COUNT_MAX, LeaseId, Nanos, Revision};
 use thiserror::Error;
 
@@ -85,6 +86,25 @@ impl From<entry::EntryError> for MessageError {
 }
 
 impl Message {
+    /// The entry format that the receiver must know, or `None` if all versions can decode the message.
+    pub(crate) fn needed_format(&self) -> Option<u32> {
+        match self {
+            Message::Raft(_)
+            | Message::Forward { .. }
+            | Message::NotProposed { .. }
+            | Message::Renew { .. }
+            | Message::ReadIndex { .. }
+            | Message::ReadIndexAnswer { .. }
+            | Message::Compare { .. }
+            | Message::Fingerprint { .. }
+            | Message::Log { .. }
+            | Message::LostLog { .. }
+            | Message::Behind { .. } => None,
+            Message::Memory { .. } => Some(BOUNDED_FORMAT),
+            Message::Confirmed(_) => Some(STRICT_FORMAT),
+        }
+    }
+
     pub fn encode(self) -> Bytes {
         use pb::message::Message as M;
         let message = match self {

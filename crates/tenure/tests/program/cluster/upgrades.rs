@@ -26,6 +26,10 @@ fn members_that_are_upgraded_and_downgraded() {
             cluster.change(at, version);
             cluster.leader();
             sleep(STEP_PAUSE);
+            // On loopback, a cluster can make progress although such messages keep closing its connections.
+            for log in (0..cluster.members.len()).map(|at| cluster.log(at)) {
+                assert!(!log.contains("this version does not support"), "{log}");
+            }
         }
     });
 }
