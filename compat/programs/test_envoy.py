@@ -1,6 +1,7 @@
 """Envoy follows services through the agent. The tests run the commands of docs/guides/envoy.md, and name ports as that page does."""
 
 import re
+import socket
 from collections import defaultdict
 
 import pytest
@@ -11,7 +12,7 @@ from load import Load
 from ports import free_port
 from snippets import DOCS, code_blocks
 from terminal import Terminal
-from waiting import wait_for
+from waiting import DEADLINE_SECONDS, wait_for
 
 EXAMPLE = "Envoy in front of three instances"
 INSTANCES = (8081, 8082, 8083)
@@ -100,18 +101,57 @@ def test_a_rolling_restart_fails_no_request(guide):
     assert set(guide.run("cat *.pid").split()).isdisjoint(old_pids)
 
 
-def test_an_instance_drains_after_sigterm(guide):
+def test_an_instance_drains_after_sigterm_and_in_maintenance(guide):
     guide.run("""
         mkdir 8084 && echo 8084 > 8084/index.html
-        tenure service register web --port 8084 --check http=/,every=1s --stopping-for 1h -- \
-            sh -c 'trap "" TERM; exec python3 -m http.server --bind 127.0.0.1 --directory 8084 8084' 2> 8084.log &
+        tenure service register web --port 8084 --check http=/,every=1s --drain 1h -- \
+            python3 -m http.server --bind 127.0.0.1 --directory 8084 8084 2> 8084.log &
     """)
     with guide.load() as load:
         guide.expect(*INSTANCES, 8084)
-        guide.run("kill $!")
-        guide.expect(*INSTANCES)
-    assert guide.envoy.endpoints("web")[guide.ports[8084]] == "DRAINING"
+        guide.run("kill $!; tenure service maintenance web web-8083")
+        guide.expect(8081, 8082)
+    assert {guide.envoy.endpoints("web")[guide.ports[port]] for port in (8083, 8084)} == {"DRAINING"}
     assert not load.failures()
+
+
+@pytest.fixture
+def raw_instance(guide):
+    """A socket that gets the requests for port 8070."""
+    with socket.create_server(("127.0.0.1", guide.ports[8084])) as server:
+        server.settimeout(DEADLINE_SECONDS)
+        guide.run("tenure service register raw --port 8084 &")
+        guide.add_proxy("raw")
+        guide.envoys[-1].wait_for_healthy("raw", guide.ports[8084])
+        yield server
+
+
+def read_head(connection):
+    with connection.makefile() as lines:
+        return list(iter(lambda: lines.readline().strip(), ""))
+
+
+def test_the_listener_forwards_ordinary_requests_with_their_origin_and_no_deadline(guide, raw_instance):
+    for flags, expected in (
+        ("--http1.0", "x-forwarded-for: 127.0.0.1"),
+        ("-H 'X-Forwarded-Proto: https'", "x-forwarded-proto: http"),
+        ("-H 'Connection: Upgrade' -H 'Upgrade: websocket'", "upgrade: websocket"),
+        ("-H 'Connection: Upgrade' -H 'Upgrade: TLS/1.2'", "GET / HTTP/1.1"),
+    ):
+        guide.run(f"curl -s {flags} 127.0.0.1:8070 &")
+        with raw_instance.accept()[0] as connection:
+            head = read_head(connection)
+        guide.run("wait $!")
+        assert expected in head
+        assert "x-envoy-expected-rq-timeout-ms" not in str(head)
+
+
+def test_envoy_closes_idle_connections_to_instances(guide, raw_instance):
+    guide.run("curl -s 127.0.0.1:8070 &")
+    with raw_instance.accept()[0] as connection:
+        read_head(connection)
+        connection.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
+        wait_for("the idle timeout", lambda: guide.envoys[-1].stat("cluster.raw.upstream_cx_idle_timeout"))
 
 
 def test_an_instance_needs_its_application_and_its_sidecar(guide):

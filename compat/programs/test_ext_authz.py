@@ -21,8 +21,8 @@ SHOP = "namespaces/shop/"
 WIKI = "namespaces/wiki/"
 
 # Without normalization, dot segments reach the agent.
-FORMS = {"guide": {}, "path_prefix": {"path_override": "path_prefix", "normalize_path: true": "normalize_path: false"}}
-with_both_forms = pytest.mark.parametrize("visit", FORMS, indirect=True)
+FORMS = {"guide": {}, "raw paths": {"normalize_path: true": "normalize_path: false"}, "path_override": {"path_prefix": "path_override"}}
+with_all_forms = pytest.mark.parametrize("visit", FORMS, indirect=True)
 
 ODD_PATHS = [
     "/",
@@ -119,7 +119,7 @@ def log_in(tenure, namespace=SHOP, user="alice"):
     return requests.post(f"{tenure.agent.url}/api/v1/{namespace}sessions", json={"user": user}, timeout=DEADLINE_SECONDS).json()
 
 
-@with_both_forms
+@with_all_forms
 def test_only_users_of_the_namespace_pass_with_any_method(tenure, visit):
     session = log_in(tenure)
     wrong = [None, {"token": "nonsense"}, log_in(tenure, WIKI), log_in(tenure, ""), log_in(tenure, user="")]
@@ -133,7 +133,7 @@ def test_only_users_of_the_namespace_pass_with_any_method(tenure, visit):
     assert visit(session, headers=[("Authorization", "Basic YTpi"), ("Origin", "https://other.example")]) == passed(session)
 
 
-@with_both_forms
+@with_all_forms
 def test_the_path_changes_neither_the_route_nor_the_check(tenure, checker, visit):
     session = log_in(tenure)
     wrong = [None, log_in(tenure, WIKI), log_in(tenure, "")]
@@ -151,7 +151,7 @@ def test_the_path_changes_neither_the_route_nor_the_check(tenure, checker, visit
     assert routes == {"/health", "/api/v1/namespaces/{namespace}/session/check"}
 
 
-@pytest.mark.parametrize("visit, statuses", [("guide", [200, 401]), ("path_prefix", [400, 400])], indirect=["visit"])
+@pytest.mark.parametrize("visit, statuses", [("guide", [400, 400]), ("path_override", [200, 401])], indirect=["visit"])
 def test_an_invalid_url_does_not_pass_without_a_session(tenure, visit, statuses):
     assert [visit(session, path="/?q=<").status for session in (log_in(tenure), None)] == statuses
 

@@ -98,6 +98,7 @@ pub struct Options<'a> {
     command: &'a [OsString],
     leftovers: Leftovers,
     time_left: Option<TimeLeft>,
+    has_own_group: bool,
     supervisor: process::Command,
 }
 
@@ -113,11 +114,18 @@ impl Options<'_> {
         self
     }
 
+    /// Keeps the command out of the process group of `tenure`, so that [`Child::hold_stop`] also works for signals to that group. It has
+    /// no effect in the foreground, where the command may need the terminal.
+    pub fn own_group(mut self, has_own_group: bool) -> Self {
+        self.has_own_group = has_own_group;
+        self
+    }
+
     /// A program that cannot be run is reported, and ends with code 126 or 127, as in a shell.
     ///
     /// Cancel-safe: the command starts in the last poll.
     pub async fn start(self) -> Result<Child> {
-        let Options { command, leftovers, time_left, mut supervisor } = self;
+        let Options { command, leftovers, time_left, has_own_group, mut supervisor } = self;
         ensure!(
             time_left.is_none() || processes::are_visible(),
             "cannot supervise the command, because {}",
@@ -127,7 +135,7 @@ impl Options<'_> {
         let (witnesses, ()) = tokio::join!(Witnesses::start(), print::notes::written());
         os::adopt_orphans()?;
 
-        if !os::ADOPTS_ORPHANS && !Process::own().is_in_foreground {
+        if (has_own_group || !os::ADOPTS_ORPHANS) && !Process::own().is_in_foreground {
             supervisor.process_group(0);
         }
         let terminal = tcgetattr(io::stdin()).ok().filter(|_| Process::own().is_in_foreground);
@@ -158,6 +166,7 @@ impl Options<'_> {
             terminal,
             status: None,
             received: Vec::new(),
+            holds_stop: false,
             is_overdue: false,
             has_ended: false,
         })
@@ -172,7 +181,7 @@ pub fn supervisor_of_checks() -> Vec<OsString> {
 /// What happened to a command.
 #[derive(Debug, Clone, Copy)]
 pub enum Event {
-    /// A signal that would have ended `tenure` was passed on.
+    /// A signal that would have ended `tenure` was passed on, or is held.
     Signal(Signal),
     /// The command has exited, but processes that it started still run.
     Leftovers,
@@ -199,13 +208,20 @@ pub struct Child {
     status: Option<ExitStatus>,
     /// The signals that [`Child::wait_or_stop`] has passed on.
     received: Vec<Signal>,
+    holds_stop: bool,
     is_overdue: bool,
     has_ended: bool,
 }
 
 impl Child {
     pub fn options(command: &[OsString], leftovers: Leftovers) -> Options<'_> {
-        Options { command, leftovers, time_left: None, supervisor: process::Command::new(os::own_program()) }
+        Options {
+            command,
+            leftovers,
+            time_left: None,
+            has_own_group: false,
+            supervisor: process::Command::new(os::own_program()),
+        }
     }
 
     /// Waits until all processes have ended. Cancel-safe.
@@ -243,7 +259,7 @@ impl Child {
                     None
                 }
                 signal = signals.any() => {
-                    self.relay.pass_on(signal);
+                    self.relay.pass_on(signal, self.holds_stop && is_stop(signal));
                     signals::is_fatal(signal).then_some(Event::Signal(signal))
                 }
                 line = self.reports.next_line() => match line.ok().flatten().as_deref().and_then(Report::read) {
@@ -255,6 +271,16 @@ impl Child {
                 return event;
             }
         }
+    }
+
+    /// Sets whether new signals that ask to stop wait for [`Child::release_stop`]. Each such signal replaces the one that waits.
+    pub fn hold_stop(&mut self, holds_stop: bool) {
+        self.holds_stop = holds_stop;
+    }
+
+    /// Passes on the held signal, unless it has reached the command directly.
+    pub fn release_stop(&self) {
+        self.relay.release();
     }
 
     /// Sends SIGTERM to all processes that have not received it yet.

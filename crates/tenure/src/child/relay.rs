@@ -38,7 +38,8 @@ pub struct Relay {
 }
 
 enum Request {
-    PassOn { signal: Signal, received_at: Instant },
+    PassOn { signal: Signal, received_at: Instant, is_held: bool },
+    Release,
     Terminate,
 }
 
@@ -49,7 +50,7 @@ impl Relay {
         let (running, stopped) = oneshot::channel();
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let mut worker = Worker { supervisor, witnesses, queue, terminated: BTreeMap::new() };
+            let mut worker = Worker { supervisor, witnesses, queue, held: None, terminated: BTreeMap::new() };
             tokio::select! {
                 biased;
                 _ = stopped => {}
@@ -67,8 +68,13 @@ impl Relay {
         }
     }
 
-    pub fn pass_on(&self, signal: Signal) {
-        let _ = self.requests.try_send(Request::PassOn { signal, received_at: Instant::now() });
+    /// A held signal waits for [`Relay::release`]. The next signal that asks to stop replaces it.
+    pub fn pass_on(&self, signal: Signal, is_held: bool) {
+        let _ = self.requests.try_send(Request::PassOn { signal, received_at: Instant::now(), is_held });
+    }
+
+    pub fn release(&self) {
+        let _ = self.requests.try_send(Request::Release);
     }
 
     /// Sends SIGTERM to all processes that have not received it yet.
@@ -87,6 +93,7 @@ struct Worker {
     supervisor: i32,
     witnesses: Witnesses,
     queue: mpsc::Receiver<Request>,
+    held: Option<(Signal, SignalScope)>,
     /// The processes that have received SIGTERM. Many programs skip their cleanup after a second one.
     terminated: BTreeMap<(u64, i32), Received>,
 }
@@ -112,8 +119,19 @@ impl Worker {
                 }
             };
             match request {
-                Some(Request::PassOn { signal, received_at }) => {
-                    self.pass_on(signal, received_at, command).await
+                Some(Request::PassOn { signal, received_at, is_held }) => {
+                    let reach = self.reach(signal, received_at).await;
+                    if signals::is_stop(signal) {
+                        self.held = is_held.then_some((signal, reach));
+                    }
+                    if !is_held {
+                        self.pass_on(signal, reach, command);
+                    }
+                }
+                Some(Request::Release) => {
+                    if let Some((signal, reach)) = self.held.take() {
+                        self.pass_on(signal, reach, command);
+                    }
                 }
                 Some(Request::Terminate) => {
                     is_terminating = true;
@@ -124,12 +142,19 @@ impl Worker {
         }
     }
 
-    async fn pass_on(&mut self, signal: Signal, received_at: Instant, command: i32) {
+    /// Finds out who else has got a signal.
+    async fn reach(&mut self, signal: Signal, received_at: Instant) -> SignalScope {
         sleep_until(received_at + SIGNAL_SKEW_MAX).await;
         let reach = self.witnesses.take(signal, received_at).await;
-        let targets = self.targets(reach, command);
         if signal == Signal::TERM {
             self.note_sigterm(reach, received_at);
+        }
+        reach
+    }
+
+    fn pass_on(&mut self, signal: Signal, reach: SignalScope, command: i32) {
+        let targets = self.targets(reach, command);
+        if signal == Signal::TERM {
             self.terminated.extend(targets.iter().map(|process| (process.birth(), Received::Surely)));
         }
         targets.iter().for_each(|process| send(process, signal));

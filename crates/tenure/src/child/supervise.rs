@@ -90,7 +90,7 @@ impl Supervisor {
             let is_missing = error.kind() == io::ErrorKind::NotFound;
             Failure::Silent(if is_missing { NOT_FOUND } else { NOT_EXECUTABLE })
         })?;
-        // Now SIGKILL and SIGSTOP for the process group miss this process. For checks this fails, because they already have their own group.
+        // Now SIGKILL and SIGSTOP for the process group miss this process. This fails if it already leads its own group, as for checks.
         let _ = setsid();
         Report::Started { id: child.id().cast_signed() }.write(&self.control);
         Ok(Pid::from_child(&child))

@@ -99,7 +99,13 @@ pub struct ServiceRegister {
     pub grace: Duration,
     #[command(flatten)]
     pub protection: super::Protection,
-    /// How long the service counts as stopping after SIGTERM, SIGINT or SIGQUIT. If it still runs then, its checks decide again
+    /// After SIGTERM, SIGINT or SIGQUIT, list the instance as stopping for this time before the service gets the signal
+    ///
+    /// Clients move to other instances in this time. A second signal skips the wait. Ctrl-C reaches the service directly, and so does
+    /// systemd unless the unit has KillMode=mixed.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "0s", requires = "command")]
+    pub drain: Duration,
+    /// How long the service counts as stopping after it gets SIGTERM, SIGINT or SIGQUIT. If it still runs then, its checks decide again
     #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "90s")]
     pub stopping_for: Duration,
     /// The service with its arguments

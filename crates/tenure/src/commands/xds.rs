@@ -77,7 +77,8 @@ fn grpc(connection: &Connection) -> Value {
         None => json!({"type": "insecure"}),
     };
     let mut file = json!({
-        "node": {"id": id},
+        // grpc-js requires a locality.
+        "node": {"id": id, "locality": {}},
         "xds_servers": [{"server_uri": uri, "channel_creds": [credentials], "server_features": ["xds_v3"]}],
     });
     if let Some(token) = token {

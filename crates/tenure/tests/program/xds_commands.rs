@@ -53,7 +53,10 @@ fn the_agent_opens_the_port_only_on_request() {
 fn grpc_gets_the_address_the_ca_and_the_token() {
     let files = Files::new();
     let server = json!({"server_uri": "127.0.0.1:8502", "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]});
-    assert_eq!(files.bootstrap("grpc --id=a"), json!({"node": {"id": "a"}, "xds_servers": [server]}));
+    assert_eq!(
+        files.bootstrap("grpc --id=a"),
+        json!({"node": {"id": "a", "locality": {}}, "xds_servers": [server]})
+    );
     for (given, uri) in [("1", "127.0.0.1:1"), ("[0::1]:1", "[::1]:1"), ("XDS:1", "dns:///xds:1")] {
         assert_eq!(files.bootstrap(&format!("grpc --xds={given}"))["xds_servers"][0]["server_uri"], uri);
     }

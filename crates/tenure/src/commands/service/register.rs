@@ -15,6 +15,7 @@ use crate::{
     child::{Child, Event, Leftovers, Signals, is_stop},
     cli,
     commands::CLEANUP_TIMEOUT,
+    duration::show,
     exit::{self, Failure},
     hint,
     print::{self, shown},
@@ -39,6 +40,7 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         ttl,
         grace,
         protection,
+        drain,
         stopping_for,
         command,
     } = args;
@@ -82,9 +84,9 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
             why = teller.tell() => (Err(Failure::LeaseLost(why).into()), false),
         }
     } else {
-        match Child::options(&command, Leftovers::Kill).start().await {
+        match Child::options(&command, Leftovers::Kill).own_group(!drain.is_zero()).start().await {
             Ok(child) => tokio::select! {
-                (status, was_stopped) = while_running(child, &registration, stopping_for, &mut signals) => {
+                (status, was_stopped) = while_running(child, &registration, drain, stopping_for, &mut signals) => {
                     (exit::like(status), !was_stopped && !CLEAN_CODES.contains(&exit::code_of_status(status)))
                 }
                 never = teller.keep_telling() => match never {},
@@ -96,35 +98,59 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
     ended
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Serving,
+    /// The instance is listed as stopping, but the signal is held.
+    Draining,
+    Stopping,
+}
+
 /// Waits for the end of the service, and marks the instance while it is stopping. Also returns whether it was told to stop.
 async fn while_running(
     mut child: Child,
     registration: &Registration,
+    drain: Duration,
     stopping_for: Duration,
     signals: &mut Signals,
 ) -> (ExitStatus, bool) {
-    let mut survived = pin!(sleep(stopping_for));
-    let mut is_stopping = false;
-    loop {
-        tokio::select! {
+    let mut phase = Phase::Serving;
+    let mut phase_end = pin!(sleep(Duration::ZERO));
+    let status = loop {
+        let will_drain = phase == Phase::Serving && !drain.is_zero();
+        child.hold_stop(will_drain);
+        phase = tokio::select! {
             event = child.next(signals) => match event {
-                Event::Signal(signal) if is_stop(signal) => {
-                    is_stopping = true;
-                    survived.set(sleep(stopping_for));
+                Event::Signal(signal) if !is_stop(signal) => continue,
+                Event::Signal(_) if will_drain => {
+                    print::note(&format!("draining for {}; another signal stops the service at once", show(drain)));
+                    Phase::Draining
                 }
-                Event::Signal(_) => {}
-                Event::Leftovers => break,
-                Event::Ended(status) => return (status, is_stopping),
+                Event::Signal(_) => Phase::Stopping,
+                Event::Leftovers => {
+                    registration.set_stopping(true);
+                    child.hold_stop(false);
+                    break child.wait(signals).await;
+                }
+                Event::Ended(status) => break status,
             },
-            () = &mut survived, if is_stopping => {
-                is_stopping = false;
+            () = &mut phase_end, if phase != Phase::Serving => if phase == Phase::Draining {
+                child.release_stop();
+                Phase::Stopping
+            } else {
                 print::warn("the service has not stopped after the signal; it counts as healthy if its checks pass");
-            }
-        }
-        registration.set_stopping(is_stopping);
+                Phase::Serving
+            },
+        };
+        registration.set_stopping(phase != Phase::Serving);
+        phase_end.set(sleep(if phase == Phase::Draining { drain } else { stopping_for }));
+    };
+    if phase == Phase::Draining {
+        print::warn(
+            "the service has ended during --drain; signal only `tenure`, in systemd with KillMode=mixed",
+        );
     }
-    registration.set_stopping(true);
-    (child.wait(signals).await, is_stopping)
+    (status, phase != Phase::Serving)
 }
 
 async fn close(registration: Registration, has_failed: bool) {

@@ -117,11 +117,17 @@ fn tls(agent: &AgentAddress, ca_file: &str) -> Value {
 
 fn listener(proxy: &Proxy) -> Value {
     let Proxy { address, service } = proxy;
-    let route = json!({"match": {"prefix": "/"}, "route": {"cluster": service}});
+    // By default, Envoy cuts off downloads and event streams after 15 s. Its limit of 5 minutes without data remains.
+    let route = json!({"match": {"prefix": "/"}, "route": {"cluster": service, "timeout": "0s"}});
     let router = json!({"@type": extension("filters.http.router.v3.Router")});
     let manager = json!({
         "@type": extension("filters.network.http_connection_manager.v3.HttpConnectionManager"),
         "stat_prefix": service,
+        // Without this, Envoy trusts the client's X-Forwarded-For and X-Forwarded-Proto, and does not add its address.
+        "use_remote_address": true,
+        "upgrade_configs": [{"upgrade_type": "websocket"}],
+        // By default, Envoy refuses HTTP/1.0, which `ab` sends, and the offer of TLS, which Apache HttpClient 5.4 sends.
+        "http_protocol_options": {"accept_http_10": true, "ignore_http_11_upgrade": [{"prefix": "TLS/"}]},
         "route_config": {
             // The cluster arrives later, from the agent.
             "validate_clusters": false,

@@ -1,5 +1,8 @@
 //! `service register`: it runs a service and keeps it registered while it runs.
 
+use std::os::unix::process::CommandExt;
+
+use rustix::process::{Pid, kill_process_group};
 use tenure_agent::services::{Instance, Services, State};
 
 use super::listed;
@@ -131,4 +134,64 @@ fn a_service_that_survives_a_stop_signal_is_healthy_again() {
     web.signal(Signal::INT);
     web.stderr.wait_for("has not stopped");
     lists(&server, &[State::Healthy]);
+}
+
+/// Prints its process ID, and then the signals that it gets.
+const ECHO: &str = r#"for s in HUP TERM; do trap "echo $s" $s; done; trap 'exit 9' USR1; echo $$; while :; do sleep 0.05; done"#;
+
+#[test]
+fn a_draining_service_gets_only_the_second_stop_signal() {
+    let server = Server::start();
+    for is_for_group in [false, true] {
+        let mut command =
+            server.command(&["service", "register", "web", "--drain=1h", "--", "sh", "-c", ECHO]);
+        let mut web = Process::start(command.process_group(0));
+        let group = Pid::from_raw(web.id().cast_signed()).expect("a process ID");
+        let stop = || {
+            if is_for_group {
+                kill_process_group(group, Signal::TERM).expect("it exists")
+            } else {
+                web.signal(Signal::TERM)
+            }
+        };
+        web.stdout.line();
+        lists(&server, &[State::Healthy]);
+        stop();
+        assert_eq!(lists(&server, &[State::Critical])[0].record.output, "stopping");
+        web.signal(Signal::HUP);
+        assert_eq!(web.stdout.line(), "HUP");
+        stop();
+        assert_eq!(web.stdout.line(), "TERM");
+        web.signal(Signal::USR1);
+        assert_eq!((web.wait().code(), &*web.stdout.rest()), (Some(9), ""));
+        assert!(!web.stderr.rest().contains("KillMode"));
+    }
+}
+
+#[test]
+fn each_drain_ends_without_the_cluster() {
+    let server = Server::start();
+    let web = register(&server, &["--drain=200ms", "--stopping-for=100ms"], ECHO);
+    web.stdout.line();
+    drop(server);
+    for _ in 0..2 {
+        web.signal(Signal::TERM);
+        while !web.stderr.line().contains("draining for 200ms") {}
+        assert_eq!(web.stdout.line(), "TERM");
+        while !web.stderr.line().contains("has not stopped") {}
+    }
+}
+
+#[test]
+fn a_drain_ends_with_its_service_and_needs_one() {
+    let server = Server::start();
+    let mut web = register(&server, &["--drain=1h"], "echo $$; exec sleep 1000");
+    let service = web.stdout.line().parse().expect("a process ID");
+    web.signal(Signal::TERM);
+    web.stderr.wait_for("draining");
+    send_signal(service, Signal::TERM);
+    web.stderr.wait_for("KillMode=mixed");
+    web.wait();
+    assert!(is_empty(&server));
+    assert_eq!(server.run(&["service", "register", "web", "--drain=1s"]).0, Some(2));
 }
