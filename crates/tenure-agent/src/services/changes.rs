@@ -59,6 +59,8 @@ pub(crate) struct Causes {
     pub(crate) maintenance: KeyChanges,
     /// The leases of instances that have become late (true), or have recovered.
     pub(crate) leases: BTreeSet<(i64, bool)>,
+    /// If the last update had all instances instead of the changes: the revision before it.
+    pub(crate) reloaded_after: Option<i64>,
 }
 
 /// The updates of a cache, without their values.
@@ -67,8 +69,6 @@ pub(crate) struct KeyChanges {
     /// Each key with its revision.
     pub(crate) written: Vec<(Bytes, i64)>,
     pub(crate) may_have_deletions: bool,
-    /// The cache has reported all keys instead of the changes.
-    pub(crate) is_reload: bool,
     /// The revision of the cache at the last update.
     pub(crate) revision: i64,
 }
@@ -95,6 +95,8 @@ pub(super) struct Reported {
     has_checks: bool,
     /// Only with `has_checks`.
     pub(super) causes: Causes,
+    /// Of the instances. Only with `has_checks`.
+    revision: i64,
 }
 
 /// What an instance is built from. It takes a fraction of the memory, because it shares the value with the cache.
@@ -117,7 +119,6 @@ impl KeyChanges {
     pub(crate) fn add(&mut self, update: &CacheUpdate, revision: i64) {
         self.written.extend(update.written.iter().map(|kv| (kv.key.clone(), kv.mod_revision)));
         self.may_have_deletions |= update.is_complete || !update.deleted.is_empty();
-        self.is_reload |= update.is_complete;
         self.revision = revision;
     }
 }
@@ -184,6 +185,8 @@ impl Reported {
     }
 
     fn note_causes(&mut self, updates: &Updates, is_late: impl Fn(i64) -> bool) {
+        let before = mem::replace(&mut self.revision, updates.revisions.0);
+        self.causes.reloaded_after = updates.instances.is_complete.then_some(before);
         self.causes.instances.add(&updates.instances, updates.revisions.0);
         self.causes.maintenance.add(&updates.maintenance, updates.revisions.1);
         for &lease in &updates.leases {

@@ -5,6 +5,7 @@
 //! answered, the instances can come from the saved copy.
 
 mod list;
+mod reload;
 mod response;
 
 use std::{
@@ -22,6 +23,7 @@ use tokio::{
 
 pub(in crate::serve) use self::{
     list::{List, ServiceQueue},
+    reload::Reload,
     response::CachedResponse,
 };
 pub(in crate::serve) use super::index::Scope;
@@ -389,7 +391,8 @@ impl Catalog {
     /// Waits for changes, and shows them to xDS at once. It is cancel-safe.
     async fn receive(&self, follower: &mut Follower) -> Vec<Change> {
         let changes = follower.changes().await;
-        self.list().add_to_preview(&changes, follower.causes().instances.is_reload);
+        let reload = follower.causes().reloaded_after.and_then(|revision| Reload::of(&changes, revision));
+        self.list().add_to_preview(&changes, reload);
         changes
     }
 

@@ -53,7 +53,7 @@ impl History {
     }
 
     /// Waits a moment for the positions of a batch of changes.
-    pub(super) async fn look_up(&self, Causes { instances, maintenance, leases }: Causes) {
+    pub(super) async fn look_up(&self, Causes { instances, maintenance, leases, .. }: Causes) {
         let answers = async {
             join!(
                 self.instances.look_up(instances),

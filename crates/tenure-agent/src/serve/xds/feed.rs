@@ -21,6 +21,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
+pub(super) use self::subscriber::Subscriber;
 use self::{clusters::Clusters, hosts::Hosts, recovery::Recovery, service::Service};
 use crate::serve::{context::Context, copies::catalog::ServiceQueue};
 
@@ -63,7 +64,7 @@ impl Feed {
                 () = self.changed.added.notified() => BTreeSet::new(),
                 _ = ticks.tick() => {
                     hosts.forget_unused();
-                    self.state().clusters.remove_expired(&recovery);
+                    self.state().clusters.remove_expired(agent, &mut recovery);
                     // The catalog stops following a single service if the user loses its permission.
                     if agent.catalog.is_limited() {
                         unfinished.extend(self.state().services.keys().cloned());

@@ -65,7 +65,7 @@ impl KeyHistory {
     /// Waits until the revisions of these changes are known. The search continues if the future is dropped.
     pub(in crate::serve) async fn look_up(
         &self,
-        KeyChanges { written, may_have_deletions, revision, .. }: KeyChanges,
+        KeyChanges { written, may_have_deletions, revision }: KeyChanges,
     ) {
         self.state.send_if_modified(|state| {
             written.iter().for_each(|(key, revision)| state.add(key, *revision));

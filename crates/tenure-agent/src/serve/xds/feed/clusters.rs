@@ -13,7 +13,7 @@ use super::{
     audience::{Audience, Dates},
     recovery::Recovery,
 };
-use crate::serve::{copies::catalog::Catalog, instance::CheckedInstance};
+use crate::serve::{context::Context, copies::catalog::Catalog, instance::CheckedInstance};
 
 /// Envoy drops the statistics of a removed cluster, and each change sends the whole list. So a service that restarts should stay in it.
 const EMPTY_KEPT_FOR: Duration = Duration::from_secs(600);
@@ -43,10 +43,12 @@ impl Clusters {
         }
     }
 
-    pub(super) fn remove_expired(&mut self, recovery: &Recovery) {
+    pub(super) fn remove_expired(&mut self, agent: &Context, recovery: &mut Recovery) {
         let count = self.empty_since.len();
         if !recovery.keeps_instances() {
-            self.empty_since.retain(|_, since| since.elapsed() < EMPTY_KEPT_FOR);
+            self.empty_since.retain(|name, since| {
+                since.elapsed() < EMPTY_KEPT_FOR || recovery.awaits_own(agent, &name.to_ascii_lowercase())
+            });
         }
         self.must_rebuild |= self.empty_since.len() < count;
     }

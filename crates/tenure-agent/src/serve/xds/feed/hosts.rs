@@ -24,8 +24,11 @@ const REFRESH_EVERY: Duration = Duration::from_secs(30);
 /// It doubles with each failure, up to [`REFRESH_EVERY`].
 const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Each lookup blocks a thread. Refreshes have their own limit, so that they do not delay new instances.
-const LOOKUPS_MAX: usize = 8;
+/// Each lookup blocks one of the runtime's 512 threads, often for 10 s if the servers of its zone are down. Other names must get past those.
+const URGENT_LOOKUPS_MAX: usize = 64;
+
+/// Refreshes have their own limit, so that they do not delay new instances.
+const REFRESHES_MAX: usize = 8;
 
 type Ask = fn(String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>>;
 
@@ -62,7 +65,8 @@ pub(super) fn ask_system(host: String) -> BoxFuture<'static, io::Result<Vec<IpAd
 
 impl Hosts {
     pub(super) fn new(changed: Arc<ServiceQueue>, ask: Ask) -> Hosts {
-        let [urgent, refreshes] = [LOOKUPS_MAX; 2].map(|count| Arc::new(Semaphore::new(count)));
+        let [urgent, refreshes] =
+            [URGENT_LOOKUPS_MAX, REFRESHES_MAX].map(|count| Arc::new(Semaphore::new(count)));
         Hosts { lookups: BTreeMap::new(), resolver: Arc::new(Resolver { ask, changed, urgent, refreshes }) }
     }
 
@@ -146,7 +150,7 @@ mod tests {
 
     fn ask(host: String) -> BoxFuture<'static, io::Result<Vec<IpAddr>>> {
         Box::pin(async move {
-            if host == "hung" {
+            if host.starts_with("hung") {
                 pending::<()>().await;
             }
             ANSWER.get().split(' ').map(|text| text.parse().map_err(io::Error::other)).collect()
@@ -158,6 +162,7 @@ mod tests {
         let changed = Arc::default();
         let mut hosts = Hosts::new(Arc::clone(&changed), ask);
         let hung = hosts.follow("hung", "db");
+        (0..40).for_each(|number| drop(hosts.follow(&format!("hung-{number}"), "db")));
         for (answer, is_repeated, seconds, expected, is_change) in [
             ("error", false, 0, "[]", true),
             ("::1 127.0.0.2 127.0.0.1", false, 1, "[127.0.0.1, 127.0.0.2]", true),

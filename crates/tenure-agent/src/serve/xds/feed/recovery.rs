@@ -1,9 +1,9 @@
 //! Decides when xDS must not trust that an instance is missing. Leases can expire during an outage, or while the agent is down, although
 //! their instances work. *Recovery* is the time in which they register again.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
     serve::{
@@ -18,6 +18,9 @@ use crate::{
 /// The recovery after a start. Envoy and gRPC wait 15 s for a first response.
 const START_TIME: Duration = Duration::from_secs(10);
 
+/// How long an instance can stay healthy after the copy has lost it. Each outage extends the recovery, so on a flapping link it never ends.
+const KEPT_FOR_MAX: Duration = CATCH_UP_TIME.saturating_mul(2);
+
 pub(super) struct Recovery {
     started_at: Instant,
     /// The instances that the agent has started with, and still waits for, by the service's name in lower case.
@@ -26,6 +29,8 @@ pub(super) struct Recovery {
     cut_off_since: Option<Instant>,
     /// When the agent last saw an outage, and when the recovery from it ends.
     outage: Option<(Instant, Instant)>,
+    /// Each asks whether the cluster has the same history as before a reload.
+    history_checks: JoinSet<bool>,
 }
 
 impl Recovery {
@@ -34,7 +39,7 @@ impl Recovery {
         for one in own {
             resuming.entry(one.service.to_ascii_lowercase()).or_default().push(one);
         }
-        Recovery { started_at, resuming, cut_off_since: None, outage: None }
+        Recovery { started_at, resuming, cut_off_since: None, outage: None, history_checks: JoinSet::new() }
     }
 
     pub(super) fn look_for_outage(&mut self, agent: &Context) {
@@ -45,16 +50,19 @@ impl Recovery {
         } else {
             self.cut_off_since = None;
         }
-        if self.started_at.elapsed() >= START_TIME {
-            self.resuming.clear();
+        while let Some(is_same) = self.history_checks.try_join_next() {
+            if !is_same.unwrap_or(false) {
+                self.extend(CATCH_UP_TIME);
+            }
         }
         self.look_for_reload(agent);
     }
 
     /// The cluster can be replaced before the agent notices an outage.
     pub(super) fn look_for_reload(&mut self, agent: &Context) {
-        if agent.catalog.list().take_reloaded() {
-            self.extend(CATCH_UP_TIME);
+        if let Some(reload) = agent.catalog.list().take_reload() {
+            self.history_checks.spawn(reload.has_same_history(agent.client.clone()));
+            self.extend(Duration::ZERO);
         }
     }
 
@@ -65,13 +73,17 @@ impl Recovery {
     }
 
     pub(super) fn keeps_instances(&self) -> bool {
-        self.outage.is_some_and(|(_, ends_at)| Instant::now() < ends_at)
+        !self.history_checks.is_empty() || self.outage.is_some_and(|(_, ends_at)| Instant::now() < ends_at)
+    }
+
+    pub(super) fn is_starting(&self) -> bool {
+        self.started_at.elapsed() < START_TIME
     }
 
     /// When the current recovery began. `None` if there is none.
     pub(super) fn began_at(&self) -> Option<Instant> {
         let outage = self.outage.filter(|_| self.keeps_instances()).map(|(seen_at, _)| seen_at);
-        outage.or((self.started_at.elapsed() < START_TIME).then_some(self.started_at))
+        outage.or(self.is_starting().then_some(self.started_at))
     }
 
     /// Whether an instance that the agent has started with has neither failed nor returned to the list.
@@ -86,13 +98,15 @@ impl Recovery {
         !own.is_empty()
     }
 
-    /// Those of the instances `before` that stay healthy, although they are late or missing in `listed`.
+    /// Those of the instances `before` that stay healthy, although they are late or missing in `listed`. It updates `kept_since`.
     pub(super) fn kept(
         &self,
         agent: &Context,
         before: &[Arc<CheckedInstance>],
         listed: &[Arc<CheckedInstance>],
+        kept_since: &mut BTreeMap<OwnInstance, Instant>,
     ) -> Vec<Arc<CheckedInstance>> {
+        let earlier = mem::take(kept_since);
         if !self.keeps_instances() {
             return Vec::new();
         }
@@ -104,6 +118,12 @@ impl Recovery {
                 && new.is_none_or(|new| new.state == State::Late && new.maintenance.is_none())
                 && (!is_own || agent.local.passes(&OwnInstance::of(old)) == Some(true))
         };
-        before.iter().filter(is_kept).cloned().collect()
+        let has_time_left = |old: &&Arc<CheckedInstance>| {
+            let name = OwnInstance::of(old);
+            let since = earlier.get(&name).copied().unwrap_or_else(Instant::now);
+            kept_since.insert(name, since);
+            since.elapsed() < KEPT_FOR_MAX
+        };
+        before.iter().filter(is_kept).filter(has_time_left).cloned().collect()
     }
 }

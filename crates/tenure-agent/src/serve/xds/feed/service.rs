@@ -1,6 +1,6 @@
 //! One service that xDS clients subscribe to. It decides when its assignment is encoded again, and who may get it.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{
@@ -17,6 +17,7 @@ use super::{
 use crate::serve::{
     context::Context,
     copies::catalog::{Catalog, RETRY_PAUSE, RETRY_PAUSE_FORBIDDEN},
+    local::OwnInstance,
 };
 
 /// How long the first assignment waits for the addresses of host names.
@@ -29,6 +30,8 @@ pub(super) struct Service {
     pub(super) published: Option<(Bytes, Instant)>,
     pub(super) must_rebuild: bool,
     endpoints: Endpoints,
+    /// For [`Recovery::kept`].
+    kept_since: BTreeMap<OwnInstance, Instant>,
     first_built_at: Option<Instant>,
     /// Runs [`read`] while the cluster has not answered for this service.
     reader: Option<JoinSet<()>>,
@@ -42,6 +45,7 @@ impl Service {
             published: None,
             must_rebuild: true,
             endpoints: Endpoints::default(),
+            kept_since: BTreeMap::new(),
             first_built_at: None,
             reader: None,
         }
@@ -56,7 +60,8 @@ impl Service {
             self.reader = Some(JoinSet::from_iter([read(Arc::clone(catalog), Arc::clone(&self.name))]));
         }
         let Some(dates) = Dates::of(catalog, Some(&self.name)) else { return false };
-        if recovery.awaits_own(agent, &self.name.to_ascii_lowercase()) {
+        let awaits_own = recovery.awaits_own(agent, &self.name.to_ascii_lowercase());
+        if awaits_own && recovery.is_starting() {
             return false;
         }
         if self.must_rebuild {
@@ -64,7 +69,7 @@ impl Service {
         }
         let age = self.first_built_at.get_or_insert_with(Instant::now).elapsed();
         if age >= LOOKUP_WAIT_MAX || !self.endpoints.awaits_lookup {
-            self.audience.admit(dates, self.spared_until(recovery));
+            self.audience.admit(dates, self.spared_until(recovery, awaits_own));
         }
         !self.must_rebuild && !self.audience.has_held()
     }
@@ -72,7 +77,7 @@ impl Service {
     fn rebuild(&mut self, agent: &Context, recovery: &mut Recovery, hosts: &mut Hosts, dates: Dates) {
         let mut instances = agent.catalog.list().latest(&self.name.to_ascii_lowercase());
         recovery.look_for_reload(agent);
-        let kept = recovery.kept(agent, &self.endpoints.instances, &instances);
+        let kept = recovery.kept(agent, &self.endpoints.instances, &instances, &mut self.kept_since);
         self.must_rebuild = !kept.is_empty();
         instances.extend(kept);
         let bytes = tenure_xds::assignment(&self.name, self.endpoints.replace(instances, hosts));
@@ -82,11 +87,11 @@ impl Service {
         }
     }
 
-    /// A client that reconnects keeps its endpoints if an outage of the cluster or of DNS may be why none is healthy.
-    fn spared_until(&self, recovery: &Recovery) -> Option<Instant> {
+    /// A client that reconnects keeps its endpoints if an outage, a full store or DNS may be why none is healthy.
+    fn spared_until(&self, recovery: &Recovery, awaits_own: bool) -> Option<Instant> {
         match self.endpoints {
             Endpoints { has_healthy: true, .. } => None,
-            Endpoints { lacks_addresses: true, .. } => Some(Instant::now()),
+            Endpoints { lacks_addresses, .. } if lacks_addresses || awaits_own => Some(Instant::now()),
             Endpoints { has_only_failures: true, .. } => None,
             _ => recovery.began_at(),
         }

@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
+use tenure_client::Put;
 use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, eventually, simulate};
 use tenure_xds::Kind;
 use tokio::time::{Instant, sleep};
@@ -155,6 +156,75 @@ fn an_agent_that_was_down_waits_for_its_own_instances_for_a_limited_time() {
             assert_eq!(ads.next_within(10 * SECOND).await.unwrap().endpoints("web"), expected);
         });
     }
+}
+
+#[test]
+fn a_restart_with_a_full_store_empties_no_service_whose_own_instance_passes() {
+    simulate(async || {
+        let cluster = TestCluster::start_with(1, &[SMALL_QUOTA]).await;
+        let (agent, address) = xds_agent(&cluster, "a").await;
+        register(&agent, json!({"Name": "web", "Port": 8080})).await;
+        let mut ads = follow_web(address).await;
+        assert_eq!(ads.next().await.endpoints("web"), [OWN]);
+        cluster.kill("a");
+        sleep(LONG).await;
+        cluster.fill_store().await;
+        cluster.restart("a");
+        ads.reconnect().await;
+        // Longer than an empty service stays a cluster.
+        assert_quiet(&mut ads, 610 * SECOND).await;
+        let mut clusters = Ads::connect(address).await;
+        clusters.subscribe(Kind::Clusters, &[]);
+        assert_eq!(clusters.next().await.names, ["web"]);
+        agent.put("/v1/agent/service/deregister/web", json!({})).await.ok();
+        assert!(ads.next().await.endpoints("web").is_empty());
+    });
+}
+
+#[test]
+fn a_mass_expiry_is_no_outage() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let admin = cluster.admin();
+        let lease = admin.grant(600 * SECOND).await.unwrap().id;
+        // More than the journal of a cache holds.
+        for id in 0..1100 {
+            admin.put(Put::new(format!("/services/web/{id}"), "127.0.0.2:8080").lease(lease)).await.unwrap();
+        }
+        let mut ads = follow_web(xds_agent(&cluster, "a").await.1).await;
+        assert_eq!(ads.next().await.endpoints("web"), [OTHER]);
+        admin.revoke(lease).await.unwrap();
+        assert!(ads.next_within(SECOND).await.unwrap().endpoints("web").is_empty());
+    });
+}
+
+#[test]
+fn a_leader_change_delays_no_removal() {
+    simulate(async || {
+        let (cluster, agent, mut ads) = start(3).await;
+        cluster.kill(cluster.leader().await);
+        assert_quiet(&mut ads, 3 * SECOND).await;
+        cluster.kill("b");
+        wait_for_ids(&agent, "web?passing", &["1"]).await;
+        let update = ads.next_within(SECOND / 10).await.unwrap();
+        assert_eq!(update.endpoints("web"), [OWN, "127.0.0.2:8080 UNHEALTHY 1"]);
+    });
+}
+
+#[test]
+fn a_flapping_link_keeps_a_dead_instance_for_a_limited_time() {
+    simulate(async || {
+        let (cluster, _agent, mut ads) = start(1).await;
+        cluster.kill("b");
+        for _ in 0..4 {
+            cluster.refuse("a");
+            sleep(SHORT).await;
+            cluster.heal("a");
+            sleep(4 * SECOND).await;
+        }
+        let endpoints = ads.next_within(SECOND).await.unwrap().endpoints("web");
+        assert!(endpoints[0] == OWN && !endpoints.contains(&OTHER.to_owned()), "{endpoints:?}");
+    });
 }
 
 #[test]

@@ -11,7 +11,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::List;
 use crate::{
-    serve::{instance::CheckedInstance, local::OwnInstance},
+    serve::{copies::catalog::reload::Reload, instance::CheckedInstance, local::OwnInstance},
     services::Change,
 };
 
@@ -20,7 +20,7 @@ pub(super) struct Preview {
     waiting: BTreeMap<String, BTreeMap<OwnInstance, Option<Arc<CheckedInstance>>>>,
     pub(super) changed: Arc<ServiceQueue>,
     received_at: Option<Instant>,
-    has_reloaded: bool,
+    reload: Option<Reload>,
 }
 
 /// Names of services in lower case, for one reader. It has each name at most once.
@@ -47,8 +47,7 @@ impl List {
         let queue = Arc::new(ServiceQueue::default());
         self.services.keys().for_each(|name| queue.add(name));
         let changed = Arc::clone(&queue);
-        self.preview =
-            Some(Preview { waiting: BTreeMap::new(), changed, received_at: None, has_reloaded: false });
+        self.preview = Some(Preview { waiting: BTreeMap::new(), changed, received_at: None, reload: None });
         queue
     }
 
@@ -73,9 +72,9 @@ impl List {
         self.preview.as_ref()?.received_at
     }
 
-    /// Whether all instances were read again since the last call, as after a restore of the cluster.
-    pub(in crate::serve) fn take_reloaded(&mut self) -> bool {
-        self.preview.as_mut().is_some_and(|preview| mem::take(&mut preview.has_reloaded))
+    /// The first reload since the last call.
+    pub(in crate::serve) fn take_reload(&mut self) -> Option<Reload> {
+        self.preview.as_mut()?.reload.take()
     }
 
     pub(in crate::serve) fn note_first_read(&mut self) {
@@ -84,10 +83,10 @@ impl List {
         }
     }
 
-    pub(in crate::serve) fn add_to_preview(&mut self, changes: &[Change], is_reload: bool) {
+    pub(in crate::serve) fn add_to_preview(&mut self, changes: &[Change], reload: Option<Reload>) {
         let Some(preview) = self.preview.as_mut().filter(|_| !changes.is_empty()) else { return };
         preview.received_at = Some(Instant::now());
-        preview.has_reloaded |= is_reload;
+        preview.reload = preview.reload.take().or(reload);
         for Change { instance, is_removed, checks, revisions } in changes.iter().cloned() {
             let name = OwnInstance::of(&instance);
             let new = (!is_removed).then(|| Arc::new(CheckedInstance::stored(instance, checks, revisions)));
