@@ -177,22 +177,42 @@ def test_calls_fail_until_the_service_registers(mesh):
 
 
 @pytest.mark.parametrize("removal", ["check/fail/service:", "service/deregister/"])
-def test_only_java_keeps_the_last_instance_until_it_is_replaced(mesh, language, removal):
-    last = mesh.register("orders", mesh.backend(), Check={"TTL": "1h", "Status": "passing"})
-    wait_for("the registration", lambda: mesh.listed("orders"))
+def test_calls_fail_whenever_the_last_instance_goes(mesh, removal):
+    last = mesh.backend()
     client = mesh.client()
-    client.wait_for_ports("orders", last)
-    mesh.agent.put(f"/v1/agent/{removal}orders-{last}").raise_for_status()
-    if language == "java":
-        wait_for("the removal", lambda: not mesh.listed("orders"))
-        # grpc-java treats a list without healthy endpoints as a failed lookup, which only a new channel reports. The guide says so.
-        assert "No usable endpoint" in mesh.client().wait_for_failure("orders")
-        assert set(client.ports("orders")) == {last}
-    else:
+    for _ in range(3):
+        mesh.register("orders", last, Check={"TTL": "1h"})
+        mesh.agent.put(f"/v1/agent/check/pass/service:orders-{last}").raise_for_status()
+        client.process.wait_for("a call to succeed", lambda: client.call("orders").ok)
+        mesh.agent.put(f"/v1/agent/{removal}orders-{last}").raise_for_status()
         assert client.wait_for_failure("orders").startswith(UNAVAILABLE)
+        assert not any(client.call("orders").ok for _ in range(30))
     new = mesh.run("orders")
     wait_for("the replacement", lambda: client.call("orders").text == str(new))
     assert set(client.ports("orders")) == {new}
+
+
+def test_the_last_instance_finishes_its_call_and_stays_unused_after_a_restart_of_the_agent(mesh, tenure):
+    last = mesh.run("orders")
+    stopping = mesh.backends[last]
+    client = mesh.client()
+    client.wait_for_ports("orders", last)
+    with ThreadPoolExecutor() as pool:
+        held = pool.submit(client.call, "orders", "Hold")
+        stopping.wait_for("the call", lambda: "holding" in stopping.lines())
+        stopping.child.terminate()
+        client.wait_for_failure("orders")
+        stopping.child.send_signal(signal.SIGUSR1)
+        assert held.result().text == str(last)
+
+    def has_endpoints():
+        assert not any(client.call("orders").ok for _ in range(30))
+        return re.search('xds_responses_total{type="eds"} [1-9]', mesh.agent.get("/metrics").text)
+
+    tenure.restart(mesh.agent)
+    wait_for("the client to reconnect", has_endpoints)
+    new = mesh.run("orders")
+    wait_for("the replacement", lambda: client.call("orders").text == str(new))
 
 
 def test_unusual_registrations_hide_no_instance(mesh):

@@ -31,6 +31,9 @@ var (
 // settleTime follows each expiry, so that needless responses are counted too.
 const settleTime = 100 * time.Millisecond
 
+// newServiceLead is how long before a deadline a new service registers. The lease then expires while the agent sends all clusters.
+const newServiceLead = 10 * time.Millisecond
+
 // A sample describes one expiry.
 type sample struct {
 	// From the earliest time at which the deadline can be, to the last subscriber.
@@ -69,31 +72,38 @@ func main() {
 
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "from the deadline to the last subscriber\tmedian, ms\tmax, ms\tuncertainty, ms\tresources\tbytes\tagent, MiB")
-	row := func(name string, grace time.Duration) {
+	row := func(name string, grace time.Duration, addsService bool) {
 		log.Print("measuring: ", name)
 		samples := make([]sample, *expiryCount)
 		for i := range samples {
-			samples[i] = measure(instances, subscribers, services[i%len(services)], grace)
+			samples[i] = measure(instances, subscribers, services[i%len(services)], grace, addsService)
 		}
 		fmt.Fprintf(table, "%s\t%s\t%.1f\n", name, summary(samples), agentMemory("VmRSS"))
 	}
-	row("a lease expires", 0)
+	row("a lease expires", 0, false)
 	subscribeWithoutReading(services)
-	row("the same, beside a subscriber that does not read", 0)
-	row("a lease becomes late, beside that subscriber", time.Hour)
+	row("the same, beside a subscriber that does not read", 0, false)
+	row("a lease becomes late, beside that subscriber", time.Hour, false)
+	row("a lease expires just after a new service appears", 0, true)
 	check(table.Flush())
 	fmt.Printf("\nResources and bytes are means for one lease and one subscriber. The agent's peak was %.1f MiB.\n", agentMemory("VmHWM"))
-	fmt.Println("Target: at most 100 ms, and 1 resource.")
+	fmt.Println("Target: at most 100 ms, and 1 resource unless a service appears.")
 }
 
 // measure adds an instance to a service, and stops renewing its lease once all subscribers know it.
-func measure(instances *registry, subscribers *fleet, service string, grace time.Duration) sample {
+func measure(instances *registry, subscribers *fleet, service string, grace time.Duration, addsService bool) sample {
 	lease := instances.add(service, 1, *ttl, grace)
 	stop := instances.keepAlive(lease, *ttl)
 	subscribers.await(service, *perService+1)
 	sent, answered := stop()
 	subscribers.takeTraffic()
 
+	if addsService {
+		time.Sleep(time.Until(sent.Add(*ttl - newServiceLead)))
+		name := fmt.Sprint("new-", lease[0])
+		instances.add(name, 1, time.Hour, 0)
+		subscribers.await(name, 1)
+	}
 	last := subscribers.await(service, *perService)
 	time.Sleep(settleTime)
 	return sample{delay: last.Sub(sent.Add(*ttl)), uncertainty: answered.Sub(sent), received: subscribers.takeTraffic()}

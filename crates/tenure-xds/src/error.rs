@@ -1,4 +1,4 @@
-//! The mistakes of a client that end its stream.
+//! The reasons to refuse a request, which ends its stream.
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
@@ -6,6 +6,8 @@ pub enum RequestError {
     TooLarge { bytes: usize, bytes_max: usize },
     #[error("the request names {count} resources, but the limit is {count_max}")]
     TooManyNames { count: usize, count_max: usize },
+    #[error("the agent's xDS clients have reached their limit of {count_max} {what}; use more agents")]
+    Full { what: &'static str, count_max: usize },
     #[error("compressed requests are not supported")]
     Compressed,
     #[error("the request is not a DiscoveryRequest of xDS v3")]

@@ -13,8 +13,8 @@ use crate::{
 const PREFIX_BYTES: usize = 5;
 const RESOURCES_PER_PIECE: usize = 32;
 
-/// Removes the first request from the buffer, if all of it has arrived.
-pub fn decode(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<DiscoveryRequest>, RequestError> {
+/// The length of the first request with its prefix, if all of it has arrived.
+pub fn request_len(buffer: &[u8], bytes_max: usize) -> Result<Option<usize>, RequestError> {
     let Some(mut prefix) = buffer.get(..PREFIX_BYTES) else { return Ok(None) };
     match prefix.get_u8() {
         0 => {}
@@ -25,14 +25,15 @@ pub fn decode(buffer: &mut BytesMut, bytes_max: usize) -> Result<Option<Discover
     if bytes > bytes_max {
         return Err(RequestError::TooLarge { bytes, bytes_max });
     }
-    let Some(encoded) = buffer.get(PREFIX_BYTES..PREFIX_BYTES + bytes) else { return Ok(None) };
-    let request = DiscoveryRequest::decode(encoded).map_err(|_| RequestError::Malformed)?;
-    buffer.advance(PREFIX_BYTES + bytes);
-    if buffer.is_empty() {
-        // An idle stream must not keep the memory of its largest request.
-        *buffer = BytesMut::new();
-    }
-    Ok(Some(request))
+    Ok(Some(PREFIX_BYTES + bytes).filter(|len| *len <= buffer.len()))
+}
+
+/// Removes the first request from the buffer. `len` is from [`request_len`].
+pub fn decode(buffer: &mut BytesMut, len: usize) -> Result<DiscoveryRequest, RequestError> {
+    let request = DiscoveryRequest::decode(&buffer[PREFIX_BYTES..len]).map_err(|_| RequestError::Malformed);
+    // A stream must not keep the memory of its largest request.
+    *buffer = BytesMut::from(&buffer[len..]);
+    request
 }
 
 /// Encodes a response piece by piece, so that a slow client holds no copy of all assignments. This works because protobuf reads
@@ -62,8 +63,8 @@ mod tests {
             let mut versions = Vec::new();
             for chunk in bytes.chunks(chunk_len) {
                 buffer.extend_from_slice(chunk);
-                while let Some(request) = decode(&mut buffer, 3).unwrap() {
-                    versions.push(request.version_info);
+                while let Some(len) = request_len(&buffer, 3).unwrap() {
+                    versions.push(decode(&mut buffer, len).unwrap().version_info);
                 }
             }
             assert_eq!(versions, ["a", "", "b"]);

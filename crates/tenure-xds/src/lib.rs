@@ -10,7 +10,9 @@
 mod assignment;
 mod error;
 pub mod framing;
+mod pool;
 mod resources;
+mod routes;
 mod stream;
 
 /// The messages, generated from `proto/xds.proto`.
@@ -21,6 +23,7 @@ pub mod proto {
 pub use self::{
     assignment::{Endpoint, Health, assignment},
     error::RequestError,
+    pool::Pool,
     resources::Kind,
     stream::{NAME_COUNT_MAX, Notice, Source, Stream},
 };

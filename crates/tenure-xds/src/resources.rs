@@ -1,4 +1,4 @@
-//! The types of resources, and the two that depend only on the name of a service: its cluster and its listener.
+//! The types of resources, and the two that depend only on names: clusters and listeners.
 
 use bytes::Bytes;
 use prost::Message;
@@ -7,7 +7,13 @@ use crate::proto;
 
 const MANAGER_URL: &str =
     "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
+const HTTP_OPTIONS_URL: &str = "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
 const ROUTER_URL: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";
+
+/// A request fails if the instance closes its idle connection at that moment. gunicorn does so after 2 s, so Envoy must be earlier.
+const IDLE_TIMEOUT: proto::Duration = proto::Duration { seconds: 1 };
+
+const VERSION_BYTES_MAX: usize = 64;
 
 /// A type of resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +49,16 @@ impl Kind {
     }
 }
 
+/// Another name for the cluster of a service. No service has a slash in its name.
+pub(crate) fn alias(service: &str, version: &str) -> String {
+    format!("{service}/{version}")
+}
+
+pub(crate) fn service_of_alias(cluster: &str) -> Option<&str> {
+    let (service, version) = cluster.split_once('/')?;
+    (version.len() <= VERSION_BYTES_MAX).then_some(service)
+}
+
 /// A cluster with round robin, whose endpoints arrive on the same stream.
 pub(crate) fn cluster(name: &str) -> Bytes {
     let source = proto::ConfigSource {
@@ -51,20 +67,37 @@ pub(crate) fn cluster(name: &str) -> Bytes {
     };
     // By default, Envoy ignores health if less than half of the endpoints are healthy.
     let healthy_panic_threshold = Some(proto::Percent { value: 0.0 });
+    let service_name = service_of_alias(name).unwrap_or_default().to_owned();
     let cluster = proto::Cluster {
         name: name.to_owned(),
         r#type: proto::DiscoveryType::Eds.into(),
-        eds_cluster_config: Some(proto::EdsClusterConfig { eds_config: Some(source) }),
+        eds_cluster_config: Some(proto::EdsClusterConfig { eds_config: Some(source), service_name }),
         common_lb_config: Some(proto::CommonLbConfig { healthy_panic_threshold }),
+        typed_extension_protocol_options: Some(http_options()),
     };
     cluster.encode_to_vec().into()
 }
 
-/// The listener that gRPC requests for `xds:///NAME`. It routes all calls to the cluster of the same name.
-pub(crate) fn listener(name: &str) -> Bytes {
+fn http_options() -> proto::ProtocolOptionsEntry {
+    let options = proto::HttpProtocolOptions {
+        common_http_protocol_options: Some(proto::CommonHttpProtocolOptions {
+            idle_timeout: Some(IDLE_TIMEOUT),
+        }),
+        explicit_http_config: Some(proto::ExplicitHttpConfig {
+            http_protocol_options: Some(proto::Empty {}),
+        }),
+    };
+    proto::ProtocolOptionsEntry {
+        key: HTTP_OPTIONS_URL.trim_start_matches("type.googleapis.com/").to_owned(),
+        value: Some(any(HTTP_OPTIONS_URL, options.encode_to_vec().into())),
+    }
+}
+
+/// The listener that gRPC requests for `xds:///NAME`. It routes all calls to one cluster.
+pub(crate) fn listener(name: &str, cluster: &str) -> Bytes {
     let route = proto::Route {
         r#match: Some(proto::RouteMatch { prefix: Some(String::new()) }),
-        route: Some(proto::RouteAction { cluster: name.to_owned() }),
+        route: Some(proto::RouteAction { cluster: cluster.to_owned() }),
     };
     let host =
         proto::VirtualHost { name: name.to_owned(), domains: vec!["*".to_owned()], routes: vec![route] };

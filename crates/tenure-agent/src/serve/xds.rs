@@ -9,16 +9,23 @@ mod stream;
 
 use std::{net::SocketAddr, sync::Arc};
 
-use tokio::{net::TcpListener, task::JoinSet, time::sleep};
+use tenure_xds::Pool;
+use tokio::{
+    net::TcpListener,
+    sync::Mutex,
+    task::{JoinSet, yield_now},
+    time::sleep,
+};
 use tokio_rustls::TlsAcceptor;
 
-use self::{feed::Feed, log::ClientLog};
+use self::{call::RequestLimit, feed::Feed, log::ClientLog};
 use super::{
     context::Context,
     http::access::ListenerPolicy,
     ports::{ACCEPT_PAUSE, at_free_port, bind_tcp},
     settings::{Settings, StartError, is_loopback},
 };
+use crate::names;
 
 pub(super) struct Port {
     pub(super) address: SocketAddr,
@@ -30,11 +37,24 @@ pub(super) struct Port {
 struct Server {
     agent: Arc<Context>,
     feed: Arc<Feed>,
+    pool: Arc<Pool>,
+    requests: RequestLimit,
+    /// For first requests that must bring the token. Anyone can send them, so they must not take the memory of the others.
+    anonymous_requests: RequestLimit,
+    work_queue: Mutex<()>,
     policy: ListenerPolicy,
     tls: Option<TlsAcceptor>,
     /// It has its own limit, so that clients without a token cannot hide rejections.
     rejection_log: ClientLog,
     failure_log: ClientLog,
+}
+
+impl Server {
+    /// Precedes work that grows with a client's names. One stream proceeds at a time, and other tasks, such as renewals, run in between.
+    async fn pace(&self) {
+        let _first = self.work_queue.lock().await;
+        yield_now().await;
+    }
 }
 
 pub(super) fn bind(settings: &Settings) -> Result<Option<Port>, StartError> {
@@ -48,6 +68,10 @@ impl Port {
     pub(super) async fn serve(self, agent: Arc<Context>) {
         let server = Arc::new(Server {
             feed: Feed::new(Arc::clone(&agent)),
+            pool: Pool::new(|name| names::check(name).is_ok()),
+            requests: RequestLimit::new(1 << 20, 64 << 20),
+            anonymous_requests: RequestLimit::new(128 << 10, 4 << 20),
+            work_queue: Mutex::default(),
             policy: self.policy,
             tls: agent.certificate.as_ref().map(|certificate| certificate.acceptor(&["h2"])),
             rejection_log: ClientLog::default(),

@@ -5,7 +5,7 @@ use std::mem;
 use prost::Message;
 
 use super::{Kind::*, *};
-use crate::{assignment, proto};
+use crate::{Endpoint, Health, assignment, proto};
 
 #[derive(Default)]
 struct Services {
@@ -15,6 +15,8 @@ struct Services {
     watched: BTreeSet<String>,
     due: BTreeSet<String>,
     resumed_from: Vec<String>,
+    /// Of each service.
+    endpoints: Vec<Endpoint>,
 }
 
 impl Source for Services {
@@ -42,7 +44,7 @@ impl Source for Services {
     fn take_assignments(&mut self) -> Vec<Bytes> {
         mem::take(&mut self.due)
             .intersection(&self.watched)
-            .map(|name| assignment(name, Vec::new()))
+            .map(|name| assignment(name, self.endpoints.clone()))
             .collect()
     }
 
@@ -69,7 +71,7 @@ fn request(kind: Kind, names: &str, nonce: &str) -> DiscoveryRequest {
 
 impl Client {
     fn new(services: &str) -> Client {
-        let stream = Stream::new(|name| !name.contains('/'));
+        let stream = Stream::new(Pool::new(|name| !name.contains('/')));
         let mut client = Client { stream, services: Services::default(), last: Default::default() };
         assert_eq!(client.list(services), "");
         client
@@ -285,4 +287,48 @@ fn names_are_limited() {
     let send = |count| Client::new("").send(request(Endpoints, &"a ".repeat(count), ""));
     assert_eq!(send(NAME_COUNT_MAX), Ok(None));
     assert!(matches!(send(NAME_COUNT_MAX + 1), Err(RequestError::TooManyNames { .. })));
+}
+
+#[test]
+fn different_names_are_limited_for_all_streams_until_one_ends() {
+    let pool = Pool::new(|_| true);
+    let open = |prefix: u8, count| {
+        let names: Vec<_> = (0..count).map(|number| format!("{prefix}-{number}")).collect();
+        let mut stream = Stream::new(Arc::clone(&pool));
+        stream.receive(request(Endpoints, &names.join(" "), ""), &mut Services::default()).map(|_| stream)
+    };
+    let mut streams: Vec<_> = (0..4).map(|prefix| open(prefix, NAME_COUNT_MAX).unwrap()).collect();
+    assert!(open(0, 1).is_ok());
+    assert!(matches!(open(4, 1), Err(RequestError::Full { .. })));
+    streams.pop();
+    assert!(open(4, NAME_COUNT_MAX).is_ok());
+}
+
+#[test]
+fn java_gets_a_new_alias_whenever_the_last_healthy_endpoint_goes() {
+    let mut client = Client::new("");
+    let node = Some(proto::Node { user_agent_name: JAVA_USER_AGENT.to_owned(), ..Default::default() });
+    client.send(DiscoveryRequest { node, ..request(Listeners, "a", "") }).unwrap();
+    client.responses();
+    for (health, cluster) in [
+        (Health::Healthy, "a"),
+        (Health::Draining, "a/7-3"),
+        (Health::Unhealthy, "a/7-3"),
+        (Health::Healthy, "a/7-3"),
+        (Health::Unhealthy, "a/7-7"),
+    ] {
+        client.services.endpoints = vec![Endpoint { address: "[::1]:1".parse().unwrap(), health, weight: 1 }];
+        client.change("a");
+        client.ask(Endpoints, "a");
+        client.ask(Listeners, "a");
+        assert_eq!(client.last[2].resources[0].value, resources::listener("a", cluster));
+    }
+}
+
+#[test]
+fn a_client_that_reconnects_keeps_its_latest_alias() {
+    let mut client = Client::new("");
+    assert_eq!(client.ask(Clusters, "a a/5-1 a/6-1"), "cds[a a/5-1 a/6-1]");
+    client.ask(Listeners, "a");
+    assert_eq!(client.last[2].resources[0].value, resources::listener("a", "a/6-1"));
 }

@@ -1,6 +1,6 @@
 //! One gRPC call to the xDS port: reads its requests, and writes its responses and its status.
 
-use std::{future::poll_fn, time::Duration};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use h2::{RecvStream, SendStream, server::SendResponse};
@@ -10,7 +10,10 @@ use tenure_xds::{
     RequestError, framing,
     proto::{DiscoveryRequest, DiscoveryResponse},
 };
-use tokio::time::timeout;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::timeout,
+};
 use tonic::{Code, Status};
 
 const GRPC: &str = "application/grpc";
@@ -21,10 +24,36 @@ const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
 /// A call fails if its client reads nothing of a response for this long.
 const STALL_MAX: Duration = Duration::from_secs(30);
 
+/// Each call may buffer this much outside the total, so that large requests cannot keep small ones out.
+const UNCOUNTED_BYTES: usize = 16 << 10;
+
+/// Limits the size of a request, and the total of those that all calls have not decoded yet.
+pub(super) struct RequestLimit {
+    bytes_max: usize,
+    total_bytes_max: usize,
+    free_bytes: Arc<Semaphore>,
+}
+
+impl RequestLimit {
+    pub(super) fn new(bytes_max: usize, total_bytes_max: usize) -> RequestLimit {
+        RequestLimit { bytes_max, total_bytes_max, free_bytes: Arc::new(Semaphore::new(total_bytes_max)) }
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, RequestError> {
+        let permit =
+            Arc::clone(&self.free_bytes).try_acquire_many_owned(bytes.saturating_sub(UNCOUNTED_BYTES) as u32);
+        permit.map_err(|_| RequestError::Full {
+            what: "bytes in pending requests",
+            count_max: self.total_bytes_max,
+        })
+    }
+}
+
 pub(super) struct Call {
     pub(super) request: Request<RecvStream>,
     /// At most one request, and one frame of HTTP/2.
     received: BytesMut,
+    reserved: Option<OwnedSemaphorePermit>,
     sender: SendStream<Bytes>,
 }
 
@@ -38,15 +67,17 @@ impl Call {
             false => Response::builder().status(StatusCode::UNSUPPORTED_MEDIA_TYPE),
         };
         let sender = respond.send_response(head.body(()).expect("the header is valid"), !is_grpc).ok()?;
-        is_grpc.then(|| Call { request, received: BytesMut::new(), sender })
+        is_grpc.then(|| Call { request, received: BytesMut::new(), reserved: None, sender })
     }
 
-    /// Returns `None` after the client's last request. Cancelling it loses no data.
-    pub(super) async fn receive(&mut self, bytes_max: usize) -> Result<Option<DiscoveryRequest>, Status> {
+    /// Returns the length for [`Call::decode`], or `None` after the client's last request. Cancelling it loses no data.
+    pub(super) async fn receive(&mut self, limit: &RequestLimit) -> Result<Option<usize>, Status> {
         let body = self.request.body_mut();
         loop {
-            if let Some(request) = framing::decode(&mut self.received, bytes_max).map_err(refusal)? {
-                return Ok(Some(request));
+            drop(self.reserved.take());
+            self.reserved = Some(limit.reserve(self.received.len()).map_err(refusal)?);
+            if let Some(len) = framing::request_len(&self.received, limit.bytes_max).map_err(refusal)? {
+                return Ok(Some(len));
             }
             let data = match body.data().await {
                 Some(data) => data.map_err(|_| gone())?,
@@ -56,6 +87,11 @@ impl Call {
             self.received.extend_from_slice(&data);
             body.flow_control().release_capacity(data.len()).map_err(|_| gone())?;
         }
+    }
+
+    pub(super) fn decode(&mut self, len: usize) -> Result<DiscoveryRequest, Status> {
+        self.reserved = None;
+        framing::decode(&mut self.received, len).map_err(refusal)
     }
 
     pub(super) async fn send(&mut self, response: DiscoveryResponse) -> Result<(), Status> {
@@ -91,7 +127,9 @@ impl Call {
 
 pub(super) fn refusal(error: RequestError) -> Status {
     let code = match error {
-        RequestError::TooLarge { .. } | RequestError::TooManyNames { .. } => Code::ResourceExhausted,
+        RequestError::TooLarge { .. } | RequestError::TooManyNames { .. } | RequestError::Full { .. } => {
+            Code::ResourceExhausted
+        }
         RequestError::Compressed => Code::Unimplemented,
         RequestError::Malformed | RequestError::NoType => Code::InvalidArgument,
     };

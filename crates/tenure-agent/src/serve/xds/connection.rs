@@ -68,14 +68,17 @@ async fn serve_streams(
         let accepted = tokio::select! {
             accepted = connection.accept() => accepted,
             Some(_) = streams.join_next() => continue,
-            () = sleep(IDLE_MAX), if streams.is_empty() => return,
-            () = &mut silence => return,
+            () = sleep(IDLE_MAX), if streams.is_empty() => break,
+            () = &mut silence => break,
         };
-        let Some(Ok((request, respond))) = accepted else { return };
+        let Some(Ok((request, respond))) = accepted else { break };
         if let Some(call) = Call::accept(request, respond) {
             streams.spawn(stream::serve(Arc::clone(server), call, Peer::new(address)));
         }
     }
+    // The streams now fail, and unsubscribe one at a time.
+    drop(connection);
+    while streams.join_next().await.is_some() {}
 }
 
 async fn until_silent(mut pings: PingPong) {

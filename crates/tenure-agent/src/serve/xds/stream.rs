@@ -9,17 +9,11 @@ use tonic::{Code, Status};
 use super::{
     Server,
     call::{Call, refusal},
+    feed::Subscriber,
     log::{Peer, shorten},
 };
-use crate::{
-    names,
-    serve::http::access::{self, Need},
-};
+use crate::serve::http::access::{self, Need};
 
-const REQUEST_BYTES_MAX: usize = 1 << 20;
-
-/// For a first request that must bring the token. Anyone can send it, so it may take less memory.
-const ANONYMOUS_BYTES_MAX: usize = 128 << 10;
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// For the ACK or NACK of endpoints. Clusters have no limit: Envoy answers only once it has their endpoints, which an outage can delay.
@@ -45,10 +39,15 @@ async fn run(server: &Server, call: &mut Call, peer: &mut Peer) -> Result<(), St
     let _permit =
         server.agent.start_waiting().map_err(|problem| Status::resource_exhausted(problem.message))?;
     let late = |_| Status::deadline_exceeded(format!("no request has arrived for {FIRST_REQUEST_TIMEOUT:?}"));
-    match timeout(FIRST_REQUEST_TIMEOUT, admit(server, call, peer)).await.map_err(late)?? {
-        Some(first) => exchange(server, call, peer, first).await,
-        None => Ok(()),
-    }
+    let Some(first) = timeout(FIRST_REQUEST_TIMEOUT, admit(server, call, peer)).await.map_err(late)?? else {
+        return Ok(());
+    };
+    let mut subscriber = server.feed.subscriber();
+    let mut stream = Stream::new(Arc::clone(&server.pool));
+    let result = exchange(server, call, peer, first, &mut stream, &mut subscriber).await;
+    // Dropping both unsubscribes from all names.
+    server.pace().await;
+    result
 }
 
 /// Returns the first request, if the client may list services. A token in the headers takes precedence over one in that request.
@@ -59,9 +58,11 @@ async fn admit(
 ) -> Result<Option<DiscoveryRequest>, Status> {
     let in_headers = access::token(call.request.headers(), Need::ServiceLists).map(<[u8]>::to_vec);
     let is_authorized = authorize(server, in_headers.as_deref()).is_ok();
-    let bytes_max = if is_authorized { REQUEST_BYTES_MAX } else { ANONYMOUS_BYTES_MAX };
-    let Some(mut first) = call.receive(bytes_max).await? else { return Ok(None) };
-    let node = first.node.take().unwrap_or_default();
+    let limit = if is_authorized { &server.requests } else { &server.anonymous_requests };
+    let Some(len) = call.receive(limit).await? else { return Ok(None) };
+    server.pace().await;
+    let mut first = call.decode(len)?;
+    let node = first.node.get_or_insert_default();
     peer.node = shorten(&node.id);
     authorize(server, in_headers.as_deref().or(node.token().map(str::as_bytes)))?;
     Ok(Some(first))
@@ -82,20 +83,20 @@ async fn exchange(
     call: &mut Call,
     peer: &Peer,
     first: DiscoveryRequest,
+    stream: &mut Stream,
+    subscriber: &mut Subscriber,
 ) -> Result<(), Status> {
     let metrics = server.agent.metrics.xds();
     let _counted = metrics.count_stream();
-    let mut subscriber = server.feed.subscriber();
-    let mut stream = Stream::new(|name| names::check(name).is_ok());
     let mut answer_timeout = pin!(sleep(ANSWER_TIMEOUT));
     let mut received = Some(first);
     loop {
         if let Some(request) = received.take()
-            && let Some(notice) = stream.receive(request, &mut subscriber).map_err(refusal)?
+            && let Some(notice) = stream.receive(request, subscriber).map_err(refusal)?
         {
             report(server, peer, notice);
         }
-        while let Some((kind, response)) = stream.next_response(&mut subscriber) {
+        while let Some((kind, response)) = stream.next_response(subscriber) {
             metrics.count_response(kind, response.resources.len());
             call.send(response).await?;
             if kind == Kind::Endpoints {
@@ -105,10 +106,11 @@ async fn exchange(
         tokio::select! {
             // An answer may have arrived in time while another response was sent.
             biased;
-            request = call.receive(REQUEST_BYTES_MAX) => match request? {
-                Some(request) => received = Some(request),
-                None => return Ok(()),
-            },
+            len = call.receive(&server.requests) => {
+                let Some(len) = len? else { return Ok(()) };
+                server.pace().await;
+                received = Some(call.decode(len)?);
+            }
             () = &mut answer_timeout, if stream.awaits_answer(Kind::Endpoints) => {
                 let text = format!("the client has not acknowledged its endpoints for {ANSWER_TIMEOUT:?}");
                 return Err(Status::deadline_exceeded(text));

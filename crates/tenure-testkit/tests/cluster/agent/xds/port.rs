@@ -35,7 +35,11 @@ async fn start(configure: fn(&mut Settings)) -> (TestCluster, TestAgent, SocketA
 fn first_request(id: &str, token: &str) -> DiscoveryRequest {
     let field =
         proto::Field { key: TOKEN_KEY.into(), value: Some(proto::Value { string_value: token.into() }) };
-    let node = proto::Node { id: id.into(), metadata: Some(proto::Struct { fields: vec![field] }) };
+    let node = proto::Node {
+        id: id.into(),
+        metadata: Some(proto::Struct { fields: vec![field] }),
+        ..Default::default()
+    };
     DiscoveryRequest { node: Some(node), ..request(Kind::Endpoints, &["web"]) }
 }
 
@@ -196,9 +200,36 @@ fn an_invalid_or_large_request_ends_only_its_stream() {
             assert_fails(responses.next().await.err(), code, text);
         }
         let many = request(Kind::Endpoints, &vec![""; NAME_COUNT_MAX + 1]);
-        assert_fails(failure(address, head(), &many).await, Code::ResourceExhausted, "20001 resources");
+        assert_fails(failure(address, head(), &many).await, Code::ResourceExhausted, "10001 resources");
         assert_eq!(agent.metric("xds_failed_streams_total{code=\"InvalidArgument\"}").await, 4.0);
         assert_eq!(agent.metric("xds_streams").await, 0.0);
+    });
+}
+
+#[test]
+fn pending_requests_without_a_valid_token_have_their_own_total() {
+    simulate(async || {
+        let (cluster, _agent, address) = start(|settings| settings.requires_tokens = true).await;
+        let anonymous = || head().header(TOKEN_KEY, "unknown");
+        let mut calls = Vec::new();
+        for _ in 0..40 {
+            let (mut requests, responses) = call(address, anonymous()).await.unwrap();
+            requests.0.send_data(vec![0, 0, 2, 0, 0].into(), false).unwrap();
+            for _ in 0..8 {
+                // It fails for the last calls, which the agent refuses.
+                let _ = requests.0.send_data(vec![0; 16_000].into(), false);
+                sleep(SECOND / 1000).await;
+            }
+            calls.push((requests, responses));
+        }
+        wait_for_log(&cluster, "a", "limit of 4194304 bytes in pending requests").await;
+        let large = first_request(&"x".repeat(128_000), "");
+        assert!(failure(address, head(), &large).await.is_none());
+        assert_fails(failure(address, anonymous(), &first_request("", "")).await, Code::PermissionDenied, "");
+
+        drop(calls);
+        sleep(SECOND).await;
+        assert_fails(failure(address, anonymous(), &large).await, Code::PermissionDenied, "");
     });
 }
 
