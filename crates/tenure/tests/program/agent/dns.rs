@@ -24,7 +24,7 @@ use hickory_proto::{
 use serde_json::json;
 
 use super::{register, wait_for_ids};
-use crate::harness::{Agent, Endpoints, Process, Server, WAIT_TIMEOUT, wait_for, without_ipv6};
+use crate::harness::{Agent, Endpoints, Process, Server, WAIT_TIMEOUT, is_secured, wait_for, without_ipv6};
 
 fn query(name: &str, kind: RecordType) -> Message {
     let mut message = Message::query();
@@ -549,15 +549,21 @@ fn an_agent_that_restarts_without_its_cluster_answers_unless_the_copy_is_too_old
     let mut agent = Agent::start(&server, &["--address=10.0.0.7"]);
     let mut strict = Agent::start(&server, &["--node=b", "--max-stale=5s"]);
     register(&agent, json!({"Name": "web", "Tags": ["v1"]}));
-    wait_for("the copies are saved", || {
-        [&agent, &strict].iter().all(|one| one.state_file("copy/manifest").exists())
-    });
+    for one in [&agent, &strict] {
+        // With a limited user, an agent follows and saves only the services that were asked for.
+        assert_eq!(data(&ask(one, "db.service.consul", A).answers), ["10.0.0.9"]);
+        let saved = if is_secured() { r#"["db","# } else { r#""services":[[null,"# };
+        wait_for("the copy is saved", || {
+            std::fs::read_to_string(one.state_file("copy/manifest")).is_ok_and(|text| text.contains(saved))
+        });
+    }
     server.kill();
     agent.restart();
     strict.restart();
     assert_eq!(data(&ask(&agent, "db.service.consul", A).answers), ["10.0.0.9"]);
     assert_eq!(data(&ask(&agent, "v1.web.service.consul", A).answers), ["10.0.0.7"]);
-    assert_eq!(ask(&agent, "other.service.consul", A).metadata.response_code, NXDomain);
+    let if_unknown = if is_secured() { ServFail } else { NXDomain };
+    assert_eq!(ask(&agent, "other.service.consul", A).metadata.response_code, if_unknown);
     assert_eq!(ask(&strict, "db.service.consul", A).metadata.response_code, ServFail);
 }
 
