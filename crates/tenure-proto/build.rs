@@ -20,6 +20,7 @@ const FILES: &[&str] = &[
     "grpc/health.proto",
     "tenure/log.proto",
     "tenure/peer.proto",
+    "tenure/v1/calls.proto",
     "tenure/v1/clients.proto",
     "tenure/v1/events.proto",
     "tenure/v1/leases.proto",

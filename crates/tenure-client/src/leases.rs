@@ -402,7 +402,13 @@ impl Renewals {
     pub async fn renew(&mut self, ids: &[LeaseId], ttl: Option<Duration>) -> Result<Renewed, ClientError> {
         let ttl_ms = ttl.map_or(0, ttl_ms);
         let secret = self.secret.clone();
-        let request = pb::KeepAliveRequest { ids: wire_ids(ids), ttl_ms, secret, expected_ttl_ms: 0 };
+        let request = pb::KeepAliveRequest {
+            ids: wire_ids(ids),
+            ttl_ms,
+            secret,
+            expected_ttl_ms: 0,
+            max_delay_ms: None,
+        };
         let timeout = self.timeout.saturating_add(self.stream.server_delay_max());
         let (sent_at, answer) = self.stream.ask(request, timeout).await?;
         if ids.len() == 1 {

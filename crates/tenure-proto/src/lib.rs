@@ -1,5 +1,6 @@
 //! The wire formats of Tenure: etcd's v3 messages and services, `tenure.v1`, gRPC's health check, and Tenure's own messages between
-//! members and in the log. They are generated from `proto/`. [`limits`] and [`capabilities`] have constants that servers and clients share.
+//! members and in the log. They are generated from `proto/`. [`limits`], [`capabilities`] and [`multiplex`] have constants that
+//! servers and clients share.
 //!
 //! * Messages need only `prost`. The feature `grpc` (default) adds clients and servers.
 //! * `bytes` fields are [`bytes::Bytes`]: they share the buffer that they were read from.
@@ -10,6 +11,7 @@ pub mod capabilities;
 #[cfg(feature = "grpc")]
 pub mod codec;
 pub mod limits;
+pub mod multiplex;
 
 #[allow(clippy::all, missing_docs, reason = "it is generated")]
 mod generated {

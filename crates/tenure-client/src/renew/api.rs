@@ -120,8 +120,13 @@ impl TenureApi {
         // A child without a TTL expects none.
         let expected_ttl_ms = if self.ttl.is_zero() { 0 } else { ttl_ms(self.ttl) };
         let ttl_ms = if self.is_ttl_sure && !self.has_pending_ttl_change { 0 } else { ttl_ms(self.ttl) };
-        let request =
-            KeepAliveRequest { ids: vec![id.0], ttl_ms, secret: self.secret.clone(), expected_ttl_ms };
+        let request = KeepAliveRequest {
+            ids: vec![id.0],
+            ttl_ms,
+            secret: self.secret.clone(),
+            expected_ttl_ms,
+            max_delay_ms: None,
+        };
         let answered = self.stream.ask(request, timeout).await;
         self.has_pending_ttl_change |= ttl_ms != 0 && !self.stream.is_settled();
         let (sent_at, answer) = answered?;

@@ -199,7 +199,7 @@ fn lease_ids(ids: Vec<i64>) -> Result<Vec<LeaseId>, Status> {
 }
 
 pub(super) fn keep_alive(request: pb::KeepAliveRequest) -> Result<Renewals, Status> {
-    let pb::KeepAliveRequest { ids, ttl_ms, secret, expected_ttl_ms } = request;
+    let pb::KeepAliveRequest { ids, ttl_ms, secret, expected_ttl_ms, .. } = request;
     Ok(Renewals {
         ttl: Some(time("ttl_ms", ttl_ms, TTL_MS_MIN).map_err(invalid)?).filter(|ttl| !ttl.is_zero()),
         ids: lease_ids(ids)?,

@@ -151,8 +151,13 @@ async fn a_write_waits_until_each_cache_has_confirmed_it_or_was_released() {
 
     // Other writes and renewals do not wait. The TTL of a cache is fixed.
     put(&mut served.kv(), "other", "v").await;
-    let renewal =
-        pb::KeepAliveRequest { ids: vec![3], ttl_ms: 60_000, secret: SECRET.into(), expected_ttl_ms: 0 };
+    let renewal = pb::KeepAliveRequest {
+        ids: vec![3],
+        ttl_ms: 60_000,
+        secret: SECRET.into(),
+        expected_ttl_ms: 0,
+        max_delay_ms: None,
+    };
     let renewed = renew_with(&served, renewal).await.exceptions.remove(0);
     assert_eq!((renewed.cache_revision, renewed.ttl_ms), (revision, LONG_MS));
     assert!(!response.is_finished());

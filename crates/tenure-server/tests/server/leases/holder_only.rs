@@ -18,7 +18,13 @@ fn guarded(id: i64) -> pb::NewLease {
 }
 
 fn renewal(ids: &[i64], secret: &str, ttl_ms: u64) -> pb::KeepAliveRequest {
-    pb::KeepAliveRequest { ids: ids.to_vec(), secret: secret.into(), ttl_ms, expected_ttl_ms: 0 }
+    pb::KeepAliveRequest {
+        ids: ids.to_vec(),
+        secret: secret.into(),
+        ttl_ms,
+        expected_ttl_ms: 0,
+        max_delay_ms: None,
+    }
 }
 
 #[tokio::test]
