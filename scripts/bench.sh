@@ -14,6 +14,7 @@
 # - expire: leases that expire together or one by one (--apart), while another client puts keys.
 # - watch: many watchers of a prefix, with a constant rate of events.
 # - cache: one put at a time, in turn below 100 strict caches, below 100 watchers, and elsewhere. Each has its own connection.
+# - library-*: Tenure gets the requests through the public API of tenure-client. In the other rows, both servers get etcd's API.
 # - far-*, slow-*: three members with a round trip of 20 ms between them, or with 5 ms more for each fsync.
 # - connections: 15,000 clients on one member, one server after the other. `ulimit -Hn` must be at least 20,000.
 # - store-*: 100,000 values of 4 KiB.
@@ -42,7 +43,10 @@
 # - Throughput is limited by the whole machine, because the load generator competes with the servers for CPU time.
 # - With TLS, both servers run with --cert-file and --key-file, and the load generator with --cacert.
 #
+# scripts/bench-all.sh runs this script and the other benchmarks of the page.
+#
 # More benchmarks:
+# - scripts/sizing.py: the mixed loads of the sizing page, and a million leases through a failover
 # - `tenure bench leases`: tenure.v1 with 1,000,000 leases, with children, and with a TTL of 100 ms
 # - `tenure bench put --total 1000000 --keys 1000000 --keep`: fills a server, so that you can time a large range or a backup
 # - scripts/memory.sh: memory with large values, and a store that is larger than the memory
@@ -71,7 +75,7 @@ usage() {
 		  --out       file for the Markdown tables with all figures and goals (default: standard output)
 		  --docs      also rewrite the results in docs/reference/benchmarks.md, and its chart
 
-		The default run takes 20 minutes. The exit code is 1 if a workload failed or missed a goal.
+		The default run takes 25 minutes. The exit code is 1 if a workload failed or missed a goal.
 
 		environment:
 		  TENURE_BIN            use this tenure binary instead of building one
@@ -437,7 +441,7 @@ run_three three-lone-keepalive follower keepalive --streams 1 --leases 1 "${lone
 
 # Full load.
 run put put --duration $time "${cpu}0.3"
-run put-8k put --value-size 8192 --duration $time "${cpu}0.5" --goal 'latency_p99_ms.ratio<=1'
+run put-8k put --value-size 8192 --duration $time "${cpu}0.45" --goal 'latency_p99_ms.ratio<=1'
 run txn txn --duration $time "${cpu}0.3"
 run get get --duration $time "${cpu}0.3"
 run range range --duration $time "${cpu}0.25"
@@ -459,6 +463,18 @@ run_three three-put all put --duration $time "${cpu}0.3"
 run_three three-grant all grant --duration $time "${cpu}0.3"
 run_three three-keepalive follower keepalive --duration $time
 run_three three-keepalive-1024 follower keepalive --in-flight 1024 --duration $time "${cpu}0.06"
+
+# Tenure's Rust library against etcd's API.
+library=(--library --goal 'errors<=0')
+run library-put put "${library[@]}" --duration $time "${cpu}0.15"
+run library-txn txn "${library[@]}" --duration $time "${cpu}0.15"
+run library-get get "${library[@]}" --duration $time "${cpu}0.15"
+run library-lock lock "${library[@]}" --duration $time
+run_three library-three-put all put "${library[@]}" --duration $time
+run library-lone-put put "${library[@]}" "${lone[@]}"
+run library-lone-lock lock "${library[@]}" "${lone[@]}"
+run library-clients clients --library "${cheap[@]}"
+run_three library-three-clients all clients --library "${cheap[@]}"
 
 # Leases, memory and restart. `hold` does not wait until all leases have expired, which takes etcd three minutes.
 run hold hold --leases $leases --ttl 10s --wait 1s "${cpu}0.3" --goal 'lost<=0' --goal 'bytes_per_lease<=400' --goal 'early<=0'

@@ -15,6 +15,7 @@ tenure bench clients --clients 1 --ttl 3s --duration 2s # shape
 tenure bench hold --leases 2 --ttl 3s --duration 2s --streams 1 # shape
 tenure bench expire --leases 2 --ttl 3s --streams 1 # shape
 tenure bench leases --only renew --leases 10 --duration 200ms # shape, any code
+tenure bench failover --leases 2 --ttl 3s --duration 200ms # after 540c66fa, shape
 tenure bench watch --watchers 1 --streams 1 --events 4 --rounds 1 # shape
 tenure bench report put.json # shape
 plain tenure user add root:pw && plain tenure auth enable # setup

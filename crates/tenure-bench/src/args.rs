@@ -19,6 +19,7 @@ use crate::goal::Goal;
 Examples:
   tenure bench put                                      # 64 concurrent requests for 10 s
   tenure bench put --against 127.0.0.1:22379            # compared with a second server
+  tenure bench put --library --against 127.0.0.1:22379  # the first one through Tenure's library
   tenure bench clients                                  # 1,000 clients renew one lease each
   tenure bench hold --leases 100000 --ttl 10s -o json
   tenure bench expire --leases 10000                    # all expire at once
@@ -39,6 +40,7 @@ pub enum Bench {
     Hold(Hold),
     Expire(Expire),
     Leases(Leases),
+    Failover(Failover),
     Watch(Watch),
     Cache(Cache),
     Report(Report),
@@ -89,6 +91,14 @@ pub struct Load {
     pub rounds: u32,
 }
 
+/// The option that chooses how requests are sent.
+#[derive(Debug, Clone, Args)]
+pub struct Api {
+    /// Use Tenure's Rust library for the first server. The server of --against still gets plain calls of etcd's API
+    #[arg(long)]
+    pub library: bool,
+}
+
 /// The option for a constant rate of requests.
 #[derive(Debug, Clone, Args)]
 pub struct Pace {
@@ -122,6 +132,8 @@ pub struct Put {
     #[command(flatten)]
     pub load: Load,
     #[command(flatten)]
+    pub api: Api,
+    #[command(flatten)]
     pub pace: Pace,
     #[command(flatten)]
     pub data: Data,
@@ -137,6 +149,8 @@ Examples:
 pub struct Get {
     #[command(flatten)]
     pub load: Load,
+    #[command(flatten)]
+    pub api: Api,
     #[command(flatten)]
     pub pace: Pace,
     #[command(flatten)]
@@ -172,6 +186,8 @@ Examples:
 pub struct Txn {
     #[command(flatten)]
     pub load: Load,
+    #[command(flatten)]
+    pub api: Api,
     #[command(flatten)]
     pub data: Data,
 }
@@ -236,8 +252,10 @@ Examples:
 pub struct Lock {
     #[command(flatten)]
     pub load: Load,
+    #[command(flatten)]
+    pub api: Api,
     /// Number of clients that wait for one lock
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=100_000))]
+    #[arg(long, value_name = "N", conflicts_with = "library", value_parser = clap::value_parser!(u32).range(2..=100_000))]
     pub waiters: Option<u32>,
 }
 
@@ -258,7 +276,8 @@ pub struct Login {
 /// both servers are measured at the same time, unless there are more than 5,000 clients.
 ///
 /// Tenure delays such renewals by up to 2 % of the TTL, so that they share an fsync. This shows in their latency. `tenure bench keepalive`
-/// measures clients that wait for each response.
+/// measures clients that wait for each response. With --library, renewals and their retries run in the background, so their latency and
+/// errors are not measured.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -269,10 +288,12 @@ Examples:
 pub struct Clients {
     #[command(flatten)]
     pub shared: Shared,
+    #[command(flatten)]
+    pub api: Api,
     /// Number of clients
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub clients: u32,
-    /// Number of leases per client. A client renews them one at a time
+    /// Number of leases per client. A client renews them one at a time, unless --pipeline or --library is set
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub leases_per_client: u32,
     /// TTL of each lease
@@ -282,13 +303,16 @@ pub struct Clients {
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = positive_duration_argument)]
     pub duration: Duration,
     /// Open a new stream for each renewal
-    #[arg(long)]
+    #[arg(long, conflicts_with = "library")]
     pub stream_per_renewal: bool,
+    /// Send the renewals of all leases of a client before reading the responses, as etcd's client does
+    #[arg(long, conflicts_with_all = ["stream_per_renewal", "http", "library"])]
+    pub pipeline: bool,
     /// Share --connections connections among all clients, instead of one per client
     #[arg(long)]
     pub share_connections: bool,
     /// Send each renewal as an HTTP request with JSON. Not with TLS or a login
-    #[arg(long, conflicts_with_all = ["stream_per_renewal", "share_connections"])]
+    #[arg(long, conflicts_with_all = ["stream_per_renewal", "share_connections", "library"])]
     pub http: bool,
     /// Open a new connection for each of these requests. On loopback, each client uses an address of its own
     #[arg(long, requires = "http")]
@@ -443,6 +467,46 @@ impl Part {
     }
 }
 
+/// Hold many leases while you stop and restart members, then let them expire, and check each lease
+///
+/// Give the endpoints of all members. This command stops none of them. It renews the leases in batches through tenure.v1, evenly spread
+/// over a third of the TTL. The latency is that of a batch, with its retries. Two other clients write a key and renew a lease, 50 times a
+/// second each.
+///
+/// The exit code is 1 if a lease is lost, ends early, or is not seen to end. A lease ends early if a watch reports its end less than a TTL
+/// after its last acknowledged renewal was sent.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  tenure bench failover --endpoints n1:2379,n2:2379,n3:2379 --leases 1000000")]
+pub struct Failover {
+    #[command(flatten)]
+    pub shared: Shared,
+    /// Number of leases
+    #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    pub leases: u32,
+    /// Leases per message. Each batch has its own stream
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub batch: u32,
+    /// TTL of each lease
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = positive_duration_argument)]
+    pub ttl: Duration,
+    /// How long to hold the leases after the last grant
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = positive_duration_argument)]
+    pub duration: Duration,
+    /// Maximum time to wait for the last lease to expire
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = positive_duration_argument)]
+    pub wait: Duration,
+}
+
+impl Failover {
+    pub fn goals() -> Vec<Goal> {
+        ["lost<=0", "early<=0", "unseen<=0", "not_ended<=0"]
+            .map(|goal| goal.parse().expect("these metrics exist"))
+            .into()
+    }
+}
+
 /// Watch a prefix with many watchers while keys are written at a constant rate
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -520,6 +584,7 @@ mod tests {
             "hold",
             "expire",
             "leases",
+            "failover",
             "watch",
         ] {
             parse(name).expect(name);
@@ -554,6 +619,11 @@ mod tests {
             "put --goal nonsense",
             "put --goal unknown<=1",
             "put --goal cpu_us_per_op<=much",
+            "grant --library",
+            "lock --library --waiters 2",
+            "clients --library --http",
+            "clients --pipeline --stream-per-renewal",
+            "failover --batch 10001",
             "report",
         ] {
             assert!(parse(line).is_err(), "{line}");

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use tenure_client::{ClientChannel, whole_seconds};
+use tenure_client::{ClientChannel, Hold, KeepAlive, leases::NewLease, whole_seconds};
 use tenure_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, lease_client::LeaseClient,
 };
@@ -53,6 +53,9 @@ struct Client {
     stream_per_renewal: bool,
     /// It takes the place of the stream.
     gateway: Option<Gateway>,
+    /// With `--library`, it grants and renews the leases.
+    library: Option<tenure_client::Client>,
+    in_flight_max: usize,
     seen: Rc<Seen>,
 }
 
@@ -189,7 +192,10 @@ async fn revoke(granted: Vec<(LeaseClient<ClientChannel>, Range<i64>)>) {
 
 impl Client {
     async fn connect(bench: &args::Clients, target: &Target, number: u32, seen: &Rc<Seen>) -> Result<Client> {
-        let lease = if bench.share_connections || bench.http {
+        let library = target.library(number as usize).map(|shared| {
+            if bench.share_connections { shared.client.clone() } else { target.new_client(number as usize) }
+        });
+        let lease = if bench.share_connections || bench.http || library.is_some() {
             target.lease(number as usize)
         } else {
             target.connect_lease(number as usize).await?
@@ -203,6 +209,8 @@ impl Client {
             stream: None,
             stream_per_renewal: bench.stream_per_renewal,
             gateway: server.map(|server| Gateway::new(server, number, !bench.connection_per_renewal)),
+            library,
+            in_flight_max: if bench.pipeline { bench.leases_per_client as usize } else { 1 },
             seen: Rc::clone(seen),
         })
     }
@@ -210,6 +218,11 @@ impl Client {
     /// Grants the leases at `due_ns`, and renews them until all are lost. Like etcd's client, it sends the first renewal at once.
     async fn hold(mut self, due_ns: Rc<Cell<u64>>, period_ns: u64, grants: Rc<Semaphore>) -> Result<()> {
         clock::sleep_until(due_ns.get()).await;
+        if let Some(library) = &self.library {
+            // Only the library knows when a renewal is due.
+            due_ns.set(u64::MAX);
+            return Box::pin(self.hold_with(library, &grants)).await;
+        }
         let mut held: Vec<i64> = self.ids.clone().collect();
         for &id in &held {
             let _permit = grants.acquire().await?;
@@ -217,10 +230,8 @@ impl Client {
             self.lease.lease_grant(request).await.context("cannot grant a lease")?;
         }
         while !held.is_empty() {
-            for id in std::mem::take(&mut held) {
-                if self.keep(id).await {
-                    held.push(id);
-                }
+            for ids in std::mem::take(&mut held).chunks(self.in_flight_max) {
+                held.extend(self.keep(ids).await);
             }
             // The times do not depend on the responses. Otherwise, clients that are answered together would stay together.
             due_ns.set(due_ns.get() + period_ns);
@@ -230,40 +241,72 @@ impl Client {
         Ok(())
     }
 
-    /// Renews a lease and counts the result. Returns whether the lease may still exist.
-    async fn keep(&mut self, id: i64) -> bool {
+    /// Renews leases and counts the results. Returns the leases that may still exist.
+    async fn keep(&mut self, ids: &[i64]) -> Vec<i64> {
         let sent = clock::now_ns();
-        let renewed = tokio::time::timeout(self.ttl, self.renew(id)).await;
+        let renewed = tokio::time::timeout(self.ttl, self.renew(ids)).await;
+        let took_ns = clock::now_ns() - sent;
         let mut tally = self.seen.tally.borrow_mut();
+        self.seen.progress.add(ids.len() as u64);
         match renewed.unwrap_or_else(|_| Err(anyhow!("a renewal was not answered within the TTL"))) {
-            Ok(true) => tally.done(clock::now_ns() - sent),
-            Ok(false) => {
-                self.seen.lost.set(self.seen.lost.get() + 1);
-                return false;
+            Ok(live) => {
+                live.iter().for_each(|_| tally.done(took_ns));
+                self.seen.lost.update(|lost| lost + (ids.len() - live.len()) as u64);
+                live
             }
-            Err(error) => tally.failed(format!("{error:#}")),
+            Err(error) => {
+                ids.iter().for_each(|_| tally.failed(format!("{error:#}")));
+                ids.to_vec()
+            }
         }
-        self.seen.progress.add(1);
-        true
     }
 
-    /// Returns whether the lease exists. After an error, the next renewal opens a new stream.
-    async fn renew(&mut self, id: i64) -> Result<bool> {
-        if let Some(gateway) = &mut self.gateway {
-            return gateway.renew(id).await;
+    /// Returns the leases that exist. After an error, the next renewal opens a new stream.
+    async fn renew(&mut self, ids: &[i64]) -> Result<Vec<i64>> {
+        if let (Some(gateway), &[id]) = (&mut self.gateway, ids) {
+            return Ok(Vec::from_iter(gateway.renew(id).await?.then_some(id)));
         }
-        let mut stream = match self.stream.take() {
-            Some(stream) => {
-                stream.requests.send(LeaseKeepAliveRequest { id }).await?;
-                stream
-            }
-            None => Stream::open(&mut self.lease, id, 1).await?,
+        let (mut stream, unsent) = match self.stream.take() {
+            Some(stream) => (stream, ids),
+            None => (Stream::open(&mut self.lease, ids[0], ids.len()).await?, &ids[1..]),
         };
-        let answer = stream.answers.message().await?.context("the server ended a stream")?;
-        ensure!(answer.id == id, "unexpected answer for lease {:x}", answer.id);
+        for &id in unsent {
+            stream.requests.send(LeaseKeepAliveRequest { id }).await?;
+        }
+        let mut live = Vec::new();
+        for &id in ids {
+            let answer = stream.answers.message().await?.context("the server ended a stream")?;
+            ensure!(answer.id == id, "unexpected answer for lease {:x}", answer.id);
+            live.extend((answer.ttl > 0).then_some(id));
+        }
         self.stream = (!self.stream_per_renewal).then_some(stream);
-        Ok(answer.ttl > 0)
+        Ok(live)
     }
+
+    /// Grants the leases, and lets the library renew them until all are lost.
+    async fn hold_with(&self, library: &tenure_client::Client, grants: &Semaphore) -> Result<()> {
+        let mut counting = JoinSet::new();
+        for id in self.ids.clone() {
+            let _permit = grants.acquire().await?;
+            let lease = NewLease { id, ttl_ms: self.ttl.as_millis() as u64, ..NewLease::default() };
+            let granted = library.grant_lease(lease).await.context("cannot grant a lease")?;
+            counting.spawn_local(count_renewals(library.hold(&granted, None), Rc::clone(&self.seen)));
+        }
+        counting.join_all().await;
+        Ok(())
+    }
+}
+
+async fn count_renewals(alive: KeepAlive, seen: Rc<Seen>) {
+    let mut changes = alive.subscribe();
+    let mut counted = 0;
+    while changes.changed().await.is_ok() {
+        let Hold::Held { renewals, .. } = alive.hold() else { break };
+        seen.tally.borrow_mut().ops += renewals - counted;
+        seen.progress.add(renewals - counted);
+        counted = renewals;
+    }
+    seen.lost.update(|lost| lost + 1);
 }
 
 #[cfg(test)]

@@ -1,28 +1,17 @@
 //! `bench expire`: leases that expire all at once, or one at a time. Meanwhile another client writes keys, which should not become slower.
 
-use std::{
-    io,
-    rc::Rc,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread::{self, JoinHandle},
-    time::Duration,
-};
+use std::{rc::Rc, time::Duration};
 
 use anyhow::Result;
-use bytes::Bytes;
-use tenure_client::ClientChannel;
-use tenure_proto::etcdserverpb::{PutRequest, kv_client::KvClient};
-use tokio::task::{JoinError, JoinSet, LocalSet};
+use tokio::task::JoinSet;
 
 use crate::{
-    args, clock,
+    args,
+    bystander::{self, Bystander},
+    clock,
     lease_holder::LeaseHolder,
     progress::Progress,
     report::{Figures, ms},
-    stats::Histogram,
     target::Target,
 };
 
@@ -48,7 +37,7 @@ async fn expire(bench: &args::Expire, target: &Rc<Target>, progress: &Rc<Progres
     progress.say(format!("{name}: granting {leases} leases with one key each"));
     let (puts, before);
     if let Some(apart) = bench.apart {
-        puts = Puts::start(target, bench.puts, clock::now_ns())?;
+        puts = Bystander::start_puts(target, bench.puts, clock::now_ns())?;
         before = target.usage()?;
         holder.let_go();
         grant_apart(&holder, bench, apart).await?;
@@ -58,14 +47,14 @@ async fn expire(bench: &args::Expire, target: &Rc<Target>, progress: &Rc<Progres
         holder.renew_all().await?;
         let (first_due, _) = holder.due_ns();
         let begin = first_due.saturating_sub(clock::nanos(LEAD));
-        puts = Puts::start(target, bench.puts, begin)?;
+        puts = Bystander::start_puts(target, bench.puts, begin)?;
         clock::sleep_until(begin).await;
         before = target.usage()?;
     }
     let (first_due, last_due) = holder.due_ns();
     progress.say(format!("{name}: waiting for {leases} leases to expire"));
     holder.wait_for_ends(holder.ttl() + bench.wait).await?;
-    let puts = puts.stop()?;
+    let puts = puts.stop().await?;
     let cpu = target.usage()? - before;
 
     let mut figures = Figures::new();
@@ -77,7 +66,9 @@ async fn expire(bench: &args::Expire, target: &Rc<Target>, progress: &Rc<Progres
     if target.has_processes() {
         figures.set_cpu("cpu_us_per_end", cpu, u64::from(holder.ended()));
     }
-    puts.figures(&mut figures);
+    if bench.puts > 0 {
+        bystander::set_puts(&mut figures, &puts);
+    }
     Ok(figures)
 }
 
@@ -101,95 +92,4 @@ async fn grant_apart(holder: &Rc<LeaseHolder>, bench: &args::Expire, apart: Dura
         ended??;
     }
     Ok(())
-}
-
-/// Puts at a constant rate. Each put is sent when it is due, even if earlier ones were not answered yet. So all puts
-/// during a stall show it, not only the first one.
-///
-/// The puts have their own thread and connection. Otherwise, the latency would include the time for reading up to
-/// 100,000 events.
-pub struct Puts {
-    stop: Arc<AtomicBool>,
-    thread: JoinHandle<Result<Answered>>,
-}
-
-#[derive(Default)]
-pub struct Answered {
-    latency: Option<Histogram>,
-    errors: u64,
-}
-
-impl Puts {
-    /// The first put is sent at `begin_ns`.
-    pub fn start(target: &Target, per_s: u32, begin_ns: u64) -> io::Result<Puts> {
-        let keys = (0..100).map(|number| target.key("other", number)).collect();
-        let stop = Arc::new(AtomicBool::new(false));
-        let client = target.client();
-        let stopped = Arc::clone(&stop);
-        let thread = thread::Builder::new().name("puts".to_owned()).spawn(move || {
-            if per_s == 0 {
-                return Ok(Answered::default());
-            }
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            LocalSet::new().block_on(&runtime, async {
-                let kv = KvClient::new(client.open_channel_with_login().await?);
-                put_steadily(&kv, keys, 1_000_000_000 / u64::from(per_s), begin_ns, &stopped).await
-            })
-        })?;
-        Ok(Puts { stop, thread })
-    }
-
-    /// Returns when all puts were answered.
-    pub fn stop(self) -> Result<Answered> {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    }
-}
-
-async fn put_steadily(
-    kv: &KvClient<ClientChannel>,
-    keys: Vec<Bytes>,
-    interval_ns: u64,
-    begin_ns: u64,
-    stop: &AtomicBool,
-) -> Result<Answered> {
-    let mut latency = Histogram::new();
-    let mut errors = 0;
-    let mut record = |answered: Result<Option<u64>, JoinError>| match answered {
-        Ok(Some(nanos)) => latency.record(nanos),
-        _ => errors += 1,
-    };
-    let mut puts = JoinSet::new();
-    let mut due = begin_ns;
-    for key in keys.iter().cycle() {
-        clock::sleep_until(due).await;
-        if stop.load(Ordering::Relaxed) {
-            break;
-        }
-        let mut kv = kv.clone();
-        let key = key.clone();
-        puts.spawn_local(async move {
-            let put = PutRequest { key, value: Bytes::from_static(b"x"), ..PutRequest::default() };
-            kv.put(put).await.ok().map(|_| clock::now_ns() - due)
-        });
-        while let Some(answered) = puts.try_join_next() {
-            record(answered);
-        }
-        due += interval_ns;
-    }
-    while let Some(answered) = puts.join_next().await {
-        record(answered);
-    }
-    Ok(Answered { latency: Some(latency), errors })
-}
-
-impl Answered {
-    pub fn figures(&self, figures: &mut Figures) {
-        if let Some(latency) = &self.latency {
-            figures.set("puts", latency.count() as f64);
-            figures.set("put_p99_ms", ms(latency.percentile(0.99)));
-            figures.set("put_max_ms", ms(latency.max()));
-            figures.set("errors", self.errors as f64);
-        }
-    }
 }

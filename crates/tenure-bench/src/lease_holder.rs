@@ -390,10 +390,6 @@ impl LeaseHolder {
         figures.set("not_ended", held().count() as f64 - f64::from(ended));
         figures.set("early", f64::from(early));
         figures.set("revisions", self.revisions.borrow().len() as f64);
-        if ended > 0 {
-            figures.set("late_p50_ms", ms(late.percentile(0.5)));
-            figures.set("late_p99_ms", ms(late.percentile(0.99)));
-            figures.set("late_max_ms", ms(late.max()));
-        }
+        figures.set_lateness(&late);
     }
 }

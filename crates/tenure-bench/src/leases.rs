@@ -13,8 +13,9 @@ use tenure_proto::leases::KeepAliveRequest;
 use self::calls::Calls;
 use crate::{
     args::{self, Part},
+    bystander::{self, Bystander},
     clock,
-    expire::{LEAD, Puts},
+    expire::LEAD,
     hold::{MEMORY_SAMPLING_TIME, MemoryUsage, sample_memory},
     progress::Progress,
     report::{Figures, ms},
@@ -195,13 +196,13 @@ async fn expire(
     progress.say(format!("{name}: waiting for {count} leases to expire"));
     let due = held.renew_together().await?;
     let begin = due - clock::nanos(LEAD);
-    let puts = Puts::start(target, PUTS_PER_S, begin)?;
+    let puts = Bystander::start_puts(target, PUTS_PER_S, begin)?;
     clock::sleep_until(begin).await;
     let before = target.usage()?;
     held.wait_for_ends(EXPIRY_TIMEOUT).await?;
     let ended = clock::now_ns();
     let cpu = target.usage()? - before;
-    puts.stop()?.figures(figures);
+    bystander::set_puts(figures, &puts.stop().await?);
     if ended < due {
         bail!("leases expired before their TTL was over");
     }

@@ -5,10 +5,12 @@
 //! server's process, so it does not depend on the speed of the load or of the machine.
 
 mod args;
+mod bystander;
 mod cache;
 mod clients;
 mod clock;
 mod expire;
+mod failover;
 mod gateway;
 mod goal;
 mod handover;
@@ -16,6 +18,7 @@ mod hold;
 mod keepalive;
 mod lease_holder;
 mod leases;
+mod library;
 mod metric;
 mod os;
 mod page;
@@ -54,11 +57,11 @@ pub fn run(
     let unix_s = clock::unix_s();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let servers = LocalSet::new().block_on(&runtime, async {
-        let targets: Vec<Rc<Target>> = Target::connect_all(options, shared, run_number(unix_s))
-            .await?
-            .into_iter()
-            .map(Rc::new)
-            .collect();
+        let mut targets = Target::connect_all(options, shared, run_number(unix_s)).await?;
+        if bench.uses_library() {
+            targets[0].use_library();
+        }
+        let targets: Vec<Rc<Target>> = targets.into_iter().map(Rc::new).collect();
         let progress = Progress::start();
         let measured = tokio::select! {
             // The caller's signal handlers must be installed before the first write.
@@ -94,11 +97,26 @@ impl Bench {
 
     /// The built-in goals of the workload, and those of `--goal`.
     fn all_goals(&self) -> Vec<Goal> {
-        let mut goals = if let Bench::Leases(it) = self { it.goals() } else { Vec::new() };
+        let mut goals = match self {
+            Bench::Leases(it) => it.goals(),
+            Bench::Failover(_) => args::Failover::goals(),
+            _ => Vec::new(),
+        };
         if let Some(shared) = self.shared_args() {
             goals.extend_from_slice(&shared.goal);
         }
         goals
+    }
+
+    fn uses_library(&self) -> bool {
+        match self {
+            Bench::Put(args::Put { api, .. })
+            | Bench::Get(args::Get { api, .. })
+            | Bench::Txn(args::Txn { api, .. })
+            | Bench::Lock(args::Lock { api, .. })
+            | Bench::Clients(args::Clients { api, .. }) => api.library,
+            _ => false,
+        }
     }
 
     /// The arguments that all workloads have.
@@ -117,6 +135,7 @@ impl Bench {
             Bench::Hold(it) => &it.shared,
             Bench::Expire(it) => &it.shared,
             Bench::Leases(it) => &it.shared,
+            Bench::Failover(it) => &it.shared,
             Bench::Watch(it) => &it.shared,
             Bench::Cache(it) => &it.shared,
             Bench::Report(_) => return None,
@@ -142,6 +161,7 @@ async fn measure(bench: &Bench, targets: &[Rc<Target>], progress: &Rc<Progress>)
         Bench::Hold(it) => hold::run(it, targets, progress).await,
         Bench::Expire(it) => expire::run(it, targets, progress).await,
         Bench::Leases(it) => leases::run(it, targets, progress).await,
+        Bench::Failover(it) => failover::run(it, targets, progress).await,
         Bench::Watch(it) => watching::run(it, targets, progress).await,
         Bench::Cache(it) => cache::run(it, targets, progress).await,
         Bench::Report(_) => Ok(Vec::new()),

@@ -40,6 +40,15 @@ impl Figures {
         }
     }
 
+    /// Sets how late leases have expired.
+    pub fn set_lateness(&mut self, late: &Histogram) {
+        if late.count() > 0 {
+            self.set("late_p50_ms", ms(late.percentile(0.5)));
+            self.set("late_p99_ms", ms(late.percentile(0.99)));
+            self.set("late_max_ms", ms(late.max()));
+        }
+    }
+
     pub fn set_latency(&mut self, latency: &Histogram) {
         if latency.count() == 0 {
             return;

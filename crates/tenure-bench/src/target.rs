@@ -7,16 +7,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use tenure_client::{Client, ClientChannel, ClientError, Login};
-use tenure_proto::etcdserverpb::{
-    DeleteRangeRequest, kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient,
-};
+use tenure_client::{Client, ClientChannel, ClientError, Delete, KeyRange, Login};
+use tenure_proto::etcdserverpb::{kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient};
 use tenure_proto::leases::leases_client::LeasesClient;
 use tenure_proto::v3lockpb::lock_client::LockClient;
 use tenure_text::escape;
 use tonic::Status;
 
-use crate::{args::Shared, os, process::Usage};
+use crate::{args::Shared, library::Library, os, process::Usage};
 
 /// A range of 1,000 large values does not fit into tonic's default of 4 MiB.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
@@ -49,6 +47,8 @@ pub struct Target {
     /// Empty if they are unknown. Then CPU time and memory are not measured.
     pub pids: Vec<u32>,
     channels: Vec<ClientChannel>,
+    /// With `--library`, as many as `channels`. Otherwise none.
+    libraries: Vec<Library>,
     /// One for each endpoint. They open additional connections.
     members: Vec<Client>,
     login: Option<Login>,
@@ -117,12 +117,23 @@ impl Target {
             version,
             pids: found,
             channels,
+            libraries: Vec::new(),
             members,
             login,
             warn: options.warn,
             prefix: format!("tenure-bench/{run:08x}/"),
             first_lease: (i64::from(run & 0x3fff_ffff) << 32) + 1,
         })
+    }
+
+    pub fn use_library(&mut self) {
+        self.libraries =
+            (0..self.channels.len()).map(|number| Library::new(self.new_client(number))).collect();
+    }
+
+    /// `None` if this server gets plain calls. Callers are distributed over the connections by number.
+    pub fn library(&self, number: usize) -> Option<&Library> {
+        self.libraries.get(number % self.channels.len())
     }
 
     pub fn usage(&self) -> Result<Usage> {
@@ -163,6 +174,13 @@ impl Target {
     /// A client that has a connection of its own.
     pub fn new_client(&self, number: usize) -> Client {
         self.members[number % self.members.len()].with_request_timeout(REQUEST_TIMEOUT)
+    }
+
+    /// The same, but it fails over to the other endpoints.
+    pub fn cluster_client(&self, number: usize) -> Result<Client> {
+        let mut endpoints: Vec<&str> = self.members.iter().flat_map(Client::endpoints).collect();
+        endpoints.rotate_left(number % self.members.len());
+        Ok(self.members[0].with_endpoints(endpoints)?)
     }
 
     /// Where a client with this number sends HTTP requests.
@@ -212,15 +230,15 @@ impl Target {
     /// Deletes all keys of this run. If the run was cancelled, some writes may still arrive on other connections. Then
     /// this repeats the delete until it finds no keys.
     pub async fn clean_up(&self, was_cut_off: bool) -> Result<()> {
-        let key = Bytes::from(self.prefix.clone());
-        let range_end = Bytes::from(format!("{}0", self.prefix.trim_end_matches('/')));
-        let request = DeleteRangeRequest { key, range_end, prev_kv: false };
+        for library in &self.libraries {
+            library.close().await?;
+        }
+        // A member may have stopped during the run.
+        let client = self.cluster_client(0)?;
         loop {
-            let removed = self.kv(0).delete_range(request.clone()).await;
-            let removed = removed
-                .with_context(|| format!("cannot delete the keys below {}", self.prefix))?
-                .into_inner()
-                .deleted;
+            let removed = client.delete(Delete::new(KeyRange::prefix(self.prefix.clone()))).await;
+            let removed =
+                removed.with_context(|| format!("cannot delete the keys below {}", self.prefix))?.deleted;
             if !was_cut_off || removed == 0 {
                 break;
             }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use tenure_client::{ClientChannel, whole_seconds};
 use tenure_proto::etcdserverpb::{
@@ -80,6 +80,8 @@ pub enum Call {
 /// The clients for one of the concurrent requests.
 struct Caller {
     target: Rc<Target>,
+    /// Chooses the connection.
+    number: usize,
     kv: KvClient<ClientChannel>,
     lease: LeaseClient<ClientChannel>,
     locks: LockClient<ClientChannel>,
@@ -87,7 +89,27 @@ struct Caller {
 }
 
 impl Caller {
-    async fn call(&mut self, number: u64) -> Result<(), Status> {
+    async fn call(&mut self, number: u64) -> Result<()> {
+        let key = |number| self.target.key(FAMILY, number);
+        match (self.target.library(self.number), &*self.call) {
+            (Some(library), Call::Put { keys, value }) => {
+                library.put(key(number % keys), value.clone()).await
+            }
+            (Some(library), Call::Read { keys, span: 1, serializable }) => {
+                let count = library.get(key(scattered(number) % keys), *serializable).await?;
+                ensure!(count == 1, "the key was not returned");
+                Ok(())
+            }
+            (Some(library), Call::Txn { keys, value }) => {
+                library.compare_and_put(key(number % keys), value.clone()).await
+            }
+            // Boxed, because this large future would slow down the other workloads.
+            (Some(library), Call::Lock) => Box::pin(library.lock_and_unlock(key(number))).await,
+            _ => self.call_etcd_api(number).await.map_err(|status| anyhow!("{}", status.message())),
+        }
+    }
+
+    async fn call_etcd_api(&mut self, number: u64) -> Result<(), Status> {
         let target = &self.target;
         match &*self.call {
             Call::Put { keys, value } => {
@@ -208,6 +230,7 @@ async fn call_at(
     for number in 0..pace.in_flight as usize {
         let caller = Caller {
             target: Rc::clone(target),
+            number,
             kv: target.kv(number),
             lease: target.lease(number),
             locks: target.locks(number),
@@ -250,8 +273,8 @@ async fn work(mut caller: Caller, queue: Rc<Queue>) {
                 queue.tally.borrow_mut().done(now - begun);
                 queue.errors_in_a_row.set(0);
             }
-            Err(status) => {
-                queue.tally.borrow_mut().failed(status.message());
+            Err(error) => {
+                queue.tally.borrow_mut().failed(error);
                 queue.errors_in_a_row.set(queue.errors_in_a_row.get() + 1);
             }
         }

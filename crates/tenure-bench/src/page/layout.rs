@@ -105,6 +105,18 @@ const FULL: &[Load] = &[
     load("three-keepalive-1024", "renewal through a follower, 1,024 in flight"),
 ];
 
+const LIBRARY: &[Load] = &[
+    charted("library-put", "put"),
+    charted("library-txn", "txn"),
+    charted("library-get", "linearizable get"),
+    charted("library-lock", "lock and unlock"),
+    load("library-three-put", "put, three members"),
+    load("library-lone-put", "one put at a time"),
+    load("library-lone-lock", "one lock and unlock at a time"),
+    load("library-clients", "1,000 clients"),
+    load("library-three-clients", "1,000 clients, three members"),
+];
+
 const FAR: &[Load] = &[
     load("far-lone-put", "one put at a time, through a follower"),
     load("far-lone-get", "one get at a time, through a follower"),
@@ -191,8 +203,16 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Full load",
-        text: "64 requests are in flight, unless the row says otherwise. Watch events have a constant rate.",
+        text: "Both servers get calls of etcd's API. 64 requests are in flight, unless the row says otherwise. \
+               Watch events have a constant rate.",
         table: Table::Loads { columns: &[CPU, THROUGHPUT, MEDIAN, P99], loads: FULL },
+    },
+    Section {
+        title: "Tenure's own client",
+        text: "Tenure gets these requests from its Rust library, which [multiplexes](multiplexing.md) them. etcd gets calls of its \
+               API, on as many connections. 64 requests are in flight, unless the row says otherwise. The 1,000 clients renew in \
+               the background, where the library does not report a latency.",
+        table: Table::Loads { columns: &[CPU, THROUGHPUT, MEDIAN, P99], loads: LIBRARY },
     },
     Section {
         title: "20 ms between members",

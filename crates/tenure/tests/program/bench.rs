@@ -3,9 +3,10 @@
 use std::process::Stdio;
 
 use serde_json::Value;
+use tenure_client::{LeaseId, leases::ListRequest};
 
 use crate::harness::{
-    Cluster, Endpoints, Process, Server, TENURE, is_secured, program, skip, succeeds, wait_for,
+    Cluster, Endpoints, Process, Server, TENURE, block_on, is_secured, program, skip, succeeds, wait_for,
 };
 
 /// Runs a workload, and returns the figures of each server.
@@ -103,4 +104,54 @@ fn writes_below_strict_caches_leave_no_stale_reads_and_no_prefix() {
     assert_eq!(leases(&server), [""; 0]);
     assert_eq!(server.admin().done(&["cache", "ls", "-o", "name"]), "");
     assert_eq!(server.admin().json(&["get", "--prefix", "", "--count-only"])["count"], 0);
+}
+
+#[test]
+fn only_the_first_server_gets_requests_from_the_library() {
+    let (ours, theirs) = (Server::start(), Server::start());
+    for workload in ["put", "txn", "get --keys=10", "lock"] {
+        let line = format!(
+            "{workload} --library --total=20 --rounds=1 --duration=1m --against={}",
+            theirs.endpoints()
+        );
+        for figures in bench(&ours, &line) {
+            assert!(figures["ops"] == 20.0 && figures["errors"] == 0.0, "{workload}: {figures}");
+        }
+    }
+    for (server, had_sessions) in [(&ours, true), (&theirs, false)] {
+        assert_eq!(leases(server), [""; 0]);
+        let ended = server.admin().json(&["lease", "ls", "--ended"]).to_string();
+        assert_eq!(ended.contains(r#""holder":"tenure-bench""#), had_sessions, "{ended}");
+    }
+}
+
+#[test]
+fn clients_can_renew_through_the_library_or_in_a_pipeline() {
+    let server = Server::start();
+    for flag in ["--library", "--pipeline"] {
+        let line = format!("clients --clients=3 --leases-per-client=3 --ttl=6s --duration=3s {flag}");
+        let figures = &bench(&server, &line)[0];
+        assert!(figures["ops"].as_f64() > Some(0.0) && figures["errors"] == 0.0, "{figures}");
+        assert_eq!(leases(&server), [""; 0]);
+    }
+}
+
+#[test]
+fn failover_accounts_for_each_lease() {
+    let server = Server::start();
+    let line = "bench failover --leases=25 --batch=10 --ttl=6s --duration=4s -o=json";
+    let mut bench = server.admin().spawn(&line.split(' ').collect::<Vec<_>>());
+    let lease = wait_for("a lease is granted", || {
+        let request = ListRequest::default();
+        let page = block_on(async { server.admin().client().list_leases(request).await }).expect("a page");
+        // The lease of the bystander has another TTL.
+        page.leases.iter().find(|lease| lease.ttl_ms == 6000).map(|lease| LeaseId(lease.id))
+    });
+    server.admin().done(&["lease", "revoke", &lease.to_string()]);
+    let document: Value = serde_json::from_str(&bench.stdout.rest()).expect("JSON");
+    let figure = |name: &str| document["servers"][0]["figures"][name].as_f64().expect(name);
+    assert_eq!(figure("lost") + figure("early"), 1.0, "{document}");
+    assert_eq!(figure("lost") + figure("ended"), 25.0, "{document}");
+    assert_eq!(bench.wait().code(), Some(1));
+    assert_eq!(leases(&server), [""; 0]);
 }
