@@ -30,6 +30,9 @@ stage_previous() {
 		find_old "$version"
 		programs previous --previous="$old" --previous-version="$version"
 	done
+	# The library for Go must fall back to ordinary calls on a server that cannot multiplex them.
+	find_old 540c66fa
+	TENURE_OLD="$old" with_program clients/go/test.sh -run TestServersWithoutMultiplexing
 }
 
 # Runs the tests and scenarios of the previous libraries against new servers.

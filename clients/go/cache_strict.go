@@ -149,9 +149,14 @@ func (c *Cache) hold(lease *strictLease, options StrictOptions) {
 // renew returns when the lease has ended, or the cache is closed.
 func (c *Cache) renew(lease *strictLease, ttl time.Duration) {
 	request := &tenurepb.KeepAliveRequest{Ids: []int64{lease.id}, Secret: lease.secret}
+	hasFailed := false
 	for _, due := schedule(lease.since, ttl); sleep(c.ctx, max(due-now(), retryPause)); {
-		answer, err := c.client.renewUnheld(c.ctx, request, ttl)
-		if err != nil {
+		delay := serverDelay(ttl)
+		if isAtRisk := now()-due >= ttl/3; isAtRisk || hasFailed {
+			delay = 0
+		}
+		answer, err := c.client.renewUnheld(c.ctx, request, ttl, delay)
+		if hasFailed = err != nil; hasFailed {
 			continue
 		}
 		// The lease of a cache is always an exception.

@@ -19,6 +19,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
 // A waiter reads its queue again after rereadMin and a random part of rereadJitter.
@@ -162,8 +164,14 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 	waiting, cancel := within(ctx, c.lease.ctx)
 	defer cancel()
 	isTaken := before != nil && c.mode == exclusive && isInQueue(c.name, before.Kvs[0])
+	briefWaits := newBriefWaits(c)
+	var delay *tenurepb.CallWait
+	if isTaken && !onlyIfFree {
+		delay = briefWaits.next(before.Kvs[0], c.token)
+	}
 	for {
-		others, revision, err := c.blockers(waiting)
+		others, revision, err := c.blockers(waiting, delay)
+		delay = nil
 		if err == nil && len(others) == 0 {
 			if isTaken && c.mode == permitted {
 				// Waiters of older Rust clients watch for this write. The permit does not depend on it.
@@ -174,7 +182,9 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 			return 0, &LockedError{Name: c.name}
 		} else if err == nil {
 			isTaken = true
-			err = c.await(waiting, others, revision)
+			if delay = briefWaits.next(others[0], revision); delay == nil {
+				err = c.await(waiting, others, revision)
+			}
 		}
 		switch {
 		case c.lease.Err() != nil:
@@ -187,23 +197,24 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 	}
 }
 
-// blockers returns the claims of which one must change before this one can hold the lock.
-func (c *claim) blockers(ctx context.Context) (others []*mvccpb.KeyValue, revision int64, err error) {
+// blockers returns the claims of which one must change before this one can hold the lock. The delay may be nil.
+func (c *claim) blockers(ctx context.Context, delay *tenurepb.CallWait) (others []*mvccpb.KeyValue, revision int64, err error) {
 	if c.mode == exclusive && c.upgradeOf == 0 {
 		// One key is enough, unless it belongs to another lock.
-		response, err := c.ifClaimExists(ctx, c.readAhead(c.token-1, 1))
+		response, err := c.readAfter(ctx, delay, c.readAhead(c.token-1, 1))
 		if err != nil {
 			return nil, 0, err
 		}
 		if kvs := response.Responses[0].GetResponseRange().Kvs; len(kvs) == 0 || isInQueue(c.name, kvs[0]) {
 			return kvs, response.Header.Revision, nil
 		}
+		delay = nil
 	}
 	reads := []*pb.RequestOp{c.readAhead(c.token-1, 0)}
 	if c.mode == permitted {
 		reads = append(reads, readOp(&pb.RangeRequest{Key: []byte(c.name)}))
 	}
-	response, err := c.ifClaimExists(ctx, reads...)
+	response, err := c.readAfter(ctx, delay, reads...)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -234,7 +245,7 @@ func (c *claim) await(ctx context.Context, others []*mvccpb.KeyValue, revision i
 	go func() {
 		defer stop()
 		for sleep(watching, rereadMin+rand.N(rereadJitter)) {
-			if latest, _, err := c.blockers(watching); err != nil || !slices.EqualFunc(latest, others, isSameVersion) {
+			if latest, _, err := c.blockers(watching, nil); err != nil || !slices.EqualFunc(latest, others, isSameVersion) {
 				return
 			}
 		}
@@ -259,8 +270,7 @@ func (c *claim) awaitEvent(ctx context.Context, others []*mvccpb.KeyValue, revis
 		}
 		return client.changedIn(ctx, revision, keyRanges, func(key []byte) bool { return matters[string(key)] })
 	}
-	// A holder that chooses a successor also writes its own key. Each waiter before the successor sees that key in turn.
-	if c.mayYield && others[0].ModRevision > c.token {
+	if c.mayBePassedOver(others[0]) {
 		chosen, err := client.read(ctx, &pb.RangeRequest{Key: c.successorKey()})
 		if numberIn(chosen) > c.token {
 			return errPassedOver
@@ -269,6 +279,12 @@ func (c *claim) awaitEvent(ctx context.Context, others []*mvccpb.KeyValue, revis
 		}
 	}
 	return client.changed(ctx, revision, others[0].Key, c.key)
+}
+
+// mayBePassedOver says whether the holder may have chosen a successor. It then also writes its own key, and each waiter before the
+// successor sees that key in turn.
+func (c *claim) mayBePassedOver(blocker *mvccpb.KeyValue) bool {
+	return c.mayYield && blocker.ModRevision > c.token
 }
 
 // successorKey has the token of the claim that the holder has chosen as the next one.

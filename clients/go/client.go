@@ -46,6 +46,7 @@ type Client struct {
 	closeEtcd    func() error
 	closeTimeout time.Duration
 	defersLogin  bool
+	multiplexes  bool
 	// startedInOutage says that the login of Connect got no answer.
 	startedInOutage bool
 	// warnings has the messages of warnOnce.
@@ -67,7 +68,7 @@ type Client struct {
 	// calls has a value for each call in progress. answers counts the answered ones.
 	calls   chan struct{}
 	answers atomic.Uint64
-	// streamCount counts the watches. While there are any, a goroutine probes their member.
+	// streamCount counts the watches and brief waits. While there are any, a goroutine probes their member.
 	streamCount  atomic.Int64
 	isMonitoring atomic.Bool
 	isChecking   atomic.Bool
@@ -114,6 +115,7 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 // newClient returns a client that has only its settings.
 func newClient(options []Option) (*Client, error) {
 	c := &Client{timeout: 5 * time.Second, closeTimeout: 10 * time.Second, leases: map[LeaseID]*Lease{}, log: noLogger}
+	c.multiplexes = multiplexesByDefault()
 	for _, option := range options {
 		option(c)
 	}
@@ -135,8 +137,8 @@ func (c *Client) start(etcd *clientv3.Client) error {
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.terms = newTaskSet[*term](c.ctx)
 	c.touchBatches = newTaskSet[chan struct{}](c.ctx)
-	c.login = &login{Auth: etcd.Auth, client: c, mutex: make(chan struct{}, 1)}
-	c.dialer = dialerWith(etcd, c.login)
+	c.login = newLogin(c)
+	c.dialer = dialerWith(etcd, c.login, nil, nil)
 	c.renewer.client, c.leaseMonitor.client, c.revoker.client, c.changes.client = c, c, c, c
 	c.renewer.wake, c.tasks, c.calls = make(chan struct{}, 1), make(chan func()), make(chan struct{}, callsMax)
 	if _, err := c.connect(); err != nil {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/tenure/tenure/clients/go/internal/multiplex"
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
@@ -91,6 +92,7 @@ type link struct {
 	answers     atomic.Uint64
 	isSuspected atomic.Bool
 	receipts    atomic.Pointer[receipts]
+	multiplexer *multiplex.Multiplexer
 
 	mu       sync.Mutex
 	isClosed bool
@@ -98,7 +100,7 @@ type link struct {
 
 func newLink(c *Client, endpoint string) (*link, error) {
 	conn, err := c.dial(endpoint)
-	l := &link{client: c, endpoint: endpoint}
+	l := &link{client: c, endpoint: endpoint, multiplexer: c.newMultiplexer()}
 	l.conn.Store(conn)
 	return l, err
 }
@@ -116,9 +118,16 @@ func (l *link) Invoke(ctx context.Context, method string, request, response any,
 			}
 		}()
 	}
+	conn := l.conn.Load()
+	if first := firstAttemptIn(ctx); first != nil && l.client.multiplexes {
+		parts := &responseParts{traffic: conn.traffic, ctx: ctx}
+		defer parts.end()
+		allow := multiplex.Allow{Multiplexer: l.multiplexer, IsRepeatable: first.isRepeatable, WaitFor: first.waitFor, OnPart: parts.note}
+		options = append(options, allow)
+	}
 	// gRPC sets the peer only if the call got a stream on a connection.
 	var reached peer.Peer
-	err := l.conn.Load().Invoke(ctx, method, request, response, append(options, anySize, grpc.Peer(&reached))...)
+	err := conn.Invoke(ctx, method, request, response, append(options, anySize, grpc.Peer(&reached))...)
 	if wasSent, _ := ctx.Value(sentFlag{}).(*atomic.Bool); wasSent != nil && (err == nil || reached.Addr != nil && !isTurnedAway(err)) {
 		wasSent.Store(true)
 	}
@@ -187,6 +196,6 @@ func (c *Client) probe(conn *connection, timeout time.Duration) bool {
 
 // ping is a linearizable read that needs no permission.
 func ping(ctx context.Context, leases tenurepb.LeasesClient) error {
-	_, err := leases.List(ctx, &tenurepb.ListRequest{Ids: []int64{math.MaxInt64}})
+	_, err := leases.List(withAttempt(ctx, nil), &tenurepb.ListRequest{Ids: []int64{math.MaxInt64}})
 	return err
 }

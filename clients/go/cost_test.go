@@ -14,49 +14,9 @@ import (
 	"testing"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/concurrency"
-	"go.uber.org/zap"
-
 	tenure "github.com/tenure/tenure/clients/go"
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
-
-// BenchmarkUncontended locks and unlocks with both libraries in turn, so that the load of the machine affects both equally. The mutex
-// runs on a plain client of etcd, and on one with the settings of Connect.
-func BenchmarkUncontended(b *testing.B) {
-	c, client, ctx := start(b, 1)
-	session := c.session(client)
-	plain := must(clientv3.New(clientv3.Config{Endpoints: c.endpoints, Logger: zap.NewNop()}))(b)
-	defer plain.Close()
-	mutex := func(etcd *clientv3.Client, name string) func() error {
-		mutex := concurrency.NewMutex(must(concurrency.NewSession(etcd))(b), name)
-		return func() error { return errors.Join(mutex.Lock(ctx), mutex.Unlock(ctx)) }
-	}
-	rounds := map[string]func() error{
-		"concurrency": mutex(plain, "b"), "concurrency-tuned": mutex(client.Etcd(), "c"),
-		"tenure": func() error {
-			lock, err := session.Lock(ctx, "a")
-			if err != nil {
-				return err
-			}
-			return lock.Unlock(ctx)
-		},
-	}
-	times := map[string][]time.Duration{}
-	for b.Loop() {
-		for name, round := range rounds {
-			began := time.Now()
-			err := round()
-			times[name] = append(times[name], time.Since(began))
-			ok(b, err)
-		}
-	}
-	for name, times := range times {
-		slices.Sort(times)
-		b.ReportMetric(float64(times[len(times)/2].Microseconds()), name+"-median-µs")
-	}
-}
 
 // BenchmarkGrant shows that a grant does not depend on the number of leases that the client holds.
 func BenchmarkGrant(b *testing.B) {

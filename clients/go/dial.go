@@ -16,6 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+
+	"github.com/tenure/tenure/clients/go/internal/multiplex"
 )
 
 // newEtcd is like clientv3.New, but starts again while a login gets no answer. The earlier attempts stay open.
@@ -51,21 +53,27 @@ func newEtcd(config clientv3.Config) (*clientv3.Client, error) {
 // dialerWith returns a shallow copy of etcd's client with another Auth. Only Dial can open connections with the client's private
 // settings, and the original must not change, because the program may be using it.
 //
-// Dial takes no options, so they go into the copy's private configuration. The program's own options take precedence. The field is
-// found by its type, so the pointer is valid with any version. Without such a field, the options are left out: no write is repeated,
-// but slow transfers look silent, and it takes longer to leave a member that cannot keep up.
-func dialerWith(etcd *clientv3.Client, auth clientv3.Auth, options ...grpc.DialOption) *clientv3.Client {
+// Dial takes no options, so they go into the copy's private configuration. They come before and after the program's own options.
+// Without such a field, they are left out: no write is repeated, but slow transfers look silent, no calls are multiplexed, and it takes
+// longer to leave a member that cannot keep up.
+func dialerWith(etcd *clientv3.Client, auth clientv3.Auth, before, after []grpc.DialOption) *clientv3.Client {
 	dialer := new(clientv3.Client)
-	copied := reflect.ValueOf(dialer).Elem()
-	copied.Set(reflect.ValueOf(etcd).Elem())
+	reflect.ValueOf(dialer).Elem().Set(reflect.ValueOf(etcd).Elem())
 	dialer.Auth = auth
-	for _, field := range copied.Fields() {
-		if field.Type() == reflect.TypeFor[clientv3.Config]() {
-			config := (*clientv3.Config)(field.Addr().UnsafePointer())
-			config.DialOptions = slices.Concat(options, config.DialOptions)
-		}
+	if config := privateField[clientv3.Config](dialer); config != nil {
+		config.DialOptions = slices.Concat(before, config.DialOptions, after)
 	}
 	return dialer
+}
+
+// privateField finds a field by its type, so the pointer is valid with any version of etcd's client. It is nil if there is no such field.
+func privateField[T any](etcd *clientv3.Client) *T {
+	for _, field := range reflect.ValueOf(etcd).Elem().Fields() {
+		if field.Type() == reflect.TypeFor[T]() {
+			return (*T)(field.Addr().UnsafePointer())
+		}
+	}
+	return nil
 }
 
 // connection is a connection of gRPC with its traffic.
@@ -88,7 +96,8 @@ func (c *Client) dial(endpoint string) (*connection, error) {
 			return countedSocket{socket, t}, nil
 		}))
 	}
-	conn, err := dialerWith(c.dialer, c.login, options...).Dial(endpoint)
+	innermost := []grpc.DialOption{grpc.WithChainUnaryInterceptor(multiplex.Intercept)}
+	conn, err := dialerWith(c.dialer, c.login, options, innermost).Dial(endpoint)
 	return &connection{conn, t}, err
 }
 

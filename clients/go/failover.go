@@ -159,12 +159,17 @@ func hedgedAt[T any](outer context.Context, c *Client, p callTimeouts, attempt a
 	ctx, cancel := context.WithCancel(context.WithValue(outer, transferKey{}, transferred))
 	defer cancel()
 	var (
-		mu      sync.Mutex
-		winner  *member
-		value   T
-		lastErr error
+		mu       sync.Mutex
+		winner   *member
+		value    T
+		lastErr  error
+		hasTried atomic.Bool
 	)
 	try := func(m *member) {
+		ctx := ctx
+		if !hasTried.Swap(true) {
+			ctx = withAttempt(ctx, &firstAttempt{isRepeatable: true})
+		}
 		v, err := attempt(ctx, m)
 		isAnswer := !c.isTransient(err)
 		mu.Lock()

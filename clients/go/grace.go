@@ -81,7 +81,7 @@ func (l *Lease) revive(ctx context.Context) (*Lease, error) {
 	t := l.renewalParams
 	l.mu.Unlock()
 	// The members are asked again after each error, and silent connections are replaced. So the answer may take a whole TTL.
-	answer, err := l.client.renew(ctx, t, []int64{int64(l.id)}, t.ttl, t.ttl)
+	answer, err := l.client.renew(ctx, t, []int64{int64(l.id)}, t.ttl, t.ttl, 0)
 	if err != nil {
 		return nil, err
 	} else if len(answer.Refused) > 0 {

@@ -247,6 +247,13 @@ func (l *Lease) beginRenewal(at time.Duration) (t renewalParams, lastRemaining t
 	return l.renewalParams, l.lastRemaining, true
 }
 
+// isOverdue says whether the last renewal has failed, or the lease is at risk.
+func (l *Lease) isOverdue(at time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastErr != nil || l.deadline-at <= l.margin
+}
+
 // renewed applies the answer to a grant or a renewal with this TTL, and schedules the next renewal.
 func (l *Lease) renewed(ttl, sent, answered, remaining time.Duration) {
 	l.mu.Lock()

@@ -11,7 +11,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/credentials"
 	"google.golang.org/grpc"
+
+	"github.com/tenure/tenure/clients/go/internal/multiplex"
 )
 
 // tokenAgeMax is how long new streams use a token. By default, a token expires when it was not used for five minutes.
@@ -52,6 +55,16 @@ type login struct {
 	last   atomic.Pointer[loginResult]
 	// mutex has a value during a login. Callers that wait for it share its result.
 	mutex chan struct{}
+	// tokens has the token that etcd's client adds to calls. It is nil if that client has neither a password nor a token.
+	tokens credentials.PerRPCCredentialsBundle
+}
+
+func newLogin(c *Client) *login {
+	l := &login{Auth: c.etcd.Auth, client: c, mutex: make(chan struct{}, 1)}
+	if tokens := privateField[credentials.PerRPCCredentialsBundle](c.etcd); tokens != nil {
+		l.tokens = *tokens
+	}
+	return l
 }
 
 type loginResult struct {
@@ -62,6 +75,11 @@ type loginResult struct {
 
 // Authenticate is called before each stream, and after a call whose token was refused.
 func (l *login) Authenticate(ctx context.Context, name, password string) (*clientv3.AuthenticateResponse, error) {
+	if multiplex.IsStream(ctx) && l.tokens != nil {
+		// These streams are replaced every few seconds, and a login is costly. Their calls log in if the token is refused.
+		current, err := l.tokens.PerRPCCredentials().GetRequestMetadata(ctx)
+		return &clientv3.AuthenticateResponse{Token: current[rpctypes.TokenFieldNameGRPC]}, err
+	}
 	oldest := now()
 	if ctx.Value(opensStream{}) != nil {
 		oldest -= tokenAgeMax

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
@@ -36,7 +38,8 @@ type renewalParams struct {
 	adapts  bool
 }
 
-// scheduledRenewal is the next renewal of a lease. It takes place at due, or from early on together with others.
+// scheduledRenewal is the next renewal of a lease. It takes place at due, or from early on together with others. If due is 0,
+// it is urgent.
 type scheduledRenewal struct {
 	lease      *Lease
 	early, due time.Duration
@@ -44,6 +47,8 @@ type scheduledRenewal struct {
 	index int
 	// isUrgent asks for another renewal right after the current one.
 	isUrgent bool
+	// hurry gives the current renewal up if the server may still be delaying it. It can be nil.
+	hurry func()
 }
 
 // renewalQueue is a heap of scheduled renewals, ordered by due.
@@ -105,6 +110,7 @@ func (k *renewer) plan(l *Lease, early, due time.Duration) {
 		early, due = 0, 0
 	}
 	next.early, next.due, next.isUrgent = early, due, false
+	next.hurry = nil
 	heap.Push(&k.renewalQueue, next)
 	if next.index == 0 {
 		signal(k.wake)
@@ -117,6 +123,9 @@ func (k *renewer) renewSoon(l *Lease) {
 	defer k.mu.Unlock()
 	if next := &l.next; next.index < 0 {
 		next.isUrgent = true
+		if next.hurry != nil {
+			next.hurry()
+		}
 	} else {
 		next.early, next.due = 0, 0
 		heap.Fix(&k.renewalQueue, next.index)
@@ -194,8 +203,12 @@ func (k *renewer) renew(leases []*Lease, t renewalParams, lastRemaining time.Dur
 		// The TTL grows only if the slow answer is awaited.
 		timeout = max(timeout, lastRemaining)
 	}
-	answer, err := c.renew(c.ctx, t, ids, lastRemaining, timeout)
-	if err != nil && c.ctx.Err() == nil {
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	delay := k.allowDelay(leases, serverDelay(min(t.ttl, lastRemaining)), cancel)
+	answer, err := c.renew(ctx, t, ids, lastRemaining, timeout, delay)
+	isCancelled := err != nil && ctx.Err() != nil
+	if err != nil && !isCancelled {
 		c.log.Warn("a renewal failed", "lease_count", len(leases), "error", err)
 	}
 	exceptions, refused, at := map[int64]*tenurepb.Lease{}, map[int64]bool{}, now()
@@ -207,6 +220,8 @@ func (k *renewer) renew(leases []*Lease, t renewalParams, lastRemaining time.Dur
 	}
 	for _, l := range leases {
 		switch exception := exceptions[int64(l.id)]; {
+		case isCancelled:
+			k.plan(l, 0, 0)
 		case err != nil:
 			l.failed(err)
 		case refused[int64(l.id)]:
@@ -223,6 +238,28 @@ func (k *renewer) renew(leases []*Lease, t renewalParams, lastRemaining time.Dur
 	}
 }
 
+// allowDelay returns the delay, or 0 if one of the leases cannot wait. If one becomes urgent during the delay, cancel is called.
+func (k *renewer) allowDelay(leases []*Lease, delay time.Duration, cancel func()) time.Duration {
+	at := now()
+	if slices.ContainsFunc(leases, func(l *Lease) bool { return l.isOverdue(at) }) {
+		return 0
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if slices.ContainsFunc(leases, func(l *Lease) bool { return l.next.due == 0 || l.next.isUrgent }) {
+		return 0
+	}
+	hurry := func() {
+		if now() < at+delay {
+			cancel()
+		}
+	}
+	for _, l := range leases {
+		l.next.hurry = hurry
+	}
+	return delay
+}
+
 var errRenewalRefused = fmt.Errorf("%w: the user may not renew the lease", ErrPermission)
 
 type renewal struct {
@@ -231,14 +268,14 @@ type renewal struct {
 }
 
 // renew returns the first answer of a member. The shorter lastRemaining is, the earlier the other members are asked.
-func (c *Client) renew(ctx context.Context, t renewalParams, ids []int64, lastRemaining, timeout time.Duration) (renewal, error) {
+func (c *Client) renew(ctx context.Context, t renewalParams, ids []int64, lastRemaining, timeout, delay time.Duration) (renewal, error) {
 	request := &tenurepb.KeepAliveRequest{Ids: ids, Secret: t.secret, ExpectedTtlMs: uint64(t.ttl.Milliseconds())}
 	if t.setsTTL {
 		request.TtlMs = request.ExpectedTtlMs
 	}
 	hedgeDelay := max(min(lastRemaining/18, time.Second)+serverDelay(t.ttl), renewalPauseMin)
 	return hedged(ctx, c, hedgeDelay, timeout, func(ctx context.Context, m *member) (renewal, error) {
-		answer, err := m.renew(ctx, request)
+		answer, err := m.renew(ctx, request, delay)
 		if err == nil && answer.Header.GetClusterId() != t.cluster {
 			err = errOtherCluster
 		}
@@ -255,8 +292,13 @@ type renewalStream struct {
 	close context.CancelFunc
 }
 
-// renew uses an idle stream, or a new one.
-func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest) (answer renewal, err error) {
+// renew uses an idle stream, or a new one. The server may delay only the first attempt.
+func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest, delay time.Duration) (answer renewal, err error) {
+	if firstAttemptIn(ctx) == nil {
+		delay = 0
+	}
+	request = proto.CloneOf(request)
+	request.MaxDelayMs = new(uint32(delay.Milliseconds()))
 	var streamCtx context.Context
 	stream := m.idleStream()
 	if stream == nil {

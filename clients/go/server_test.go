@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -29,6 +30,8 @@ type cluster struct {
 	ctx       context.Context
 	endpoints []string
 	members   []*os.Process
+	// commands has the command line of each member.
+	commands [][]string
 }
 
 var lastPort atomic.Int32
@@ -61,16 +64,40 @@ func launch(t testing.TB, count int, scheme string, flags ...string) *cluster {
 	for _, peer := range peers {
 		name, url, _ := strings.Cut(peer, "=")
 		endpoint := scheme + "://" + freeAddress()
-		server := exec.Command(os.Getenv("TENURE_BIN"), append([]string{
+		command := slices.Concat([]string{os.Getenv("TENURE_BIN")}, []string{
 			"serve", "--name", name, "--data-dir", t.TempDir(), "--listen-client-urls", endpoint, "--listen-peer-urls", url,
 			"--initial-advertise-peer-urls", url, "--initial-cluster", strings.Join(peers, ","), "--unsafe-no-fsync",
 			"--wal-segment-bytes", "8388608", "--ballast-bytes", "0", "--bcrypt-cost", "4", "--log-level", "error",
-		}, flags...)...)
-		server.Stderr = os.Stderr
-		ok(t, server.Start())
-		t.Cleanup(func() { server.Process.Kill(); server.Wait() })
-		c.endpoints, c.members = append(c.endpoints, endpoint), append(c.members, server.Process)
+		}, flags)
+		c.endpoints = append(c.endpoints, endpoint)
+		c.members = append(c.members, spawn(t, command...))
+		c.commands = append(c.commands, command)
 	}
+	return c
+}
+
+func spawn(t testing.TB, command ...string) *os.Process {
+	server := exec.Command(command[0], command[1:]...)
+	server.Stderr = os.Stderr
+	// etcd would warn about this variable.
+	server.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "ETCD_BIN=") })
+	ok(t, server.Start())
+	t.Cleanup(func() { server.Process.Kill(); server.Wait() })
+	return server.Process
+}
+
+// startProgram starts one member of etcd or Tenure with default settings. The variable names the program.
+func startProgram(t testing.TB, variable string, args ...string) *cluster {
+	if os.Getenv(variable) == "" {
+		t.Skipf("set %s", variable)
+	}
+	endpoint, peer := "http://"+freeAddress(), "http://"+freeAddress()
+	spawn(t, slices.Concat([]string{os.Getenv(variable)}, args, []string{
+		"--name", "n", "--data-dir", t.TempDir(), "--listen-client-urls", endpoint, "--advertise-client-urls", endpoint,
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "n=" + peer, "--log-level", "error",
+	})...)
+	c := &cluster{TB: t, ctx: t.Context(), endpoints: []string{endpoint}}
+	must(c.connect(clientv3.Config{}).Get(c.ctx, "ready"))(t)
 	return c
 }
 

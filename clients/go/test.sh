@@ -2,7 +2,8 @@
 # Checks the library for Go, and tests it on real servers. Arguments go to `go test`.
 #
 #   TENURE_BIN    the server (default: target/debug/tenure)
-#   ETCD_BIN      etcd, for its gRPC proxy (default: built with Go)
+#   ETCD_BIN      etcd, also for its gRPC proxy (default: built with Go)
+#   TENURE_OLD    a version of Tenure without multiplexing (default: its test is skipped)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 export TENURE_BIN="${TENURE_BIN:-${CARGO_TARGET_DIR:-$PWD/../../target}/debug/tenure}"
@@ -11,7 +12,7 @@ export ETCD_BIN
 # With the same flags as scripts/compat.sh, Go reuses what it has compiled.
 export GOFLAGS="${GOFLAGS:-} -trimpath"
 # The tests choose their own servers.
-unset TENURE_ENDPOINTS
+unset TENURE_ENDPOINTS TENURE_MULTIPLEX
 
 gofmt -l . | awk '{ print $0 ": error: run gofmt" } END { exit NR > 0 }'
 go vet ./...

@@ -170,3 +170,40 @@ func (c *observedCall) beginTransfer() (isOpenCall bool) {
 
 func (*traffic) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 func (*traffic) HandleConn(context.Context, stats.ConnStats)                       {}
+
+// responseParts reports a multiplexed response that comes in parts as if it were one message. gRPC sees only small, complete ones.
+type responseParts struct {
+	traffic *traffic
+
+	// An interceptor of the program may run the call in other goroutines.
+	mu  sync.Mutex
+	ctx context.Context
+	// firstAt is when the first part arrived, or 0.
+	firstAt  time.Duration
+	hasEnded bool
+}
+
+func (r *responseParts) note() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch t := r.traffic; {
+	case r.hasEnded:
+	case r.firstAt == 0:
+		r.firstAt = now()
+		r.ctx = t.TagRPC(r.ctx, nil)
+		t.HandleRPC(r.ctx, &stats.Begin{})
+		t.HandleRPC(r.ctx, &stats.InHeader{})
+	case now()-r.firstAt >= slowAfter:
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.slowAt = now()
+	}
+}
+
+func (r *responseParts) end() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.hasEnded = true; r.firstAt != 0 {
+		r.traffic.HandleRPC(r.ctx, &stats.End{})
+	}
+}

@@ -168,24 +168,27 @@ func isSameVersion(a, b *mvccpb.KeyValue) bool {
 
 // monitor makes sure that the client notices a member that hangs, until the context of a stream ends. One probe serves all streams. If
 // another member answers it first, they move there.
-func (c *Client) monitor(ctx context.Context) {
+func (c *Client) monitor(ctx context.Context) { context.AfterFunc(ctx, c.startMonitoring()) }
+
+func (c *Client) startMonitoring() (stop func()) {
 	c.streamCount.Add(1)
-	context.AfterFunc(ctx, func() { c.streamCount.Add(-1) })
-	if c.isMonitoring.Swap(true) {
-		return
+	if !c.isMonitoring.Swap(true) {
+		go c.probeWhileMonitoring()
 	}
-	go func() {
-		for sleep(c.ctx, probeInterval) {
-			if c.streamCount.Load() > 0 {
-				_ = c.findMember(c.ctx)
-				continue
-			}
-			// A stream that has begun just now may have seen the flag.
-			if c.isMonitoring.Store(false); c.streamCount.Load() == 0 || c.isMonitoring.Swap(true) {
-				return
-			}
+	return func() { c.streamCount.Add(-1) }
+}
+
+func (c *Client) probeWhileMonitoring() {
+	for sleep(c.ctx, probeInterval) {
+		if c.streamCount.Load() > 0 {
+			_ = c.findMember(c.ctx)
+			continue
 		}
-	}()
+		// A stream that has begun just now may have seen the flag.
+		if c.isMonitoring.Store(false); c.streamCount.Load() == 0 || c.isMonitoring.Swap(true) {
+			return
+		}
+	}
 }
 
 // revision is the cheapest linearizable read that a user of the key may make.

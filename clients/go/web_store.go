@@ -125,7 +125,7 @@ func (w *WebSessions) leaseFor(ctx context.Context, lease LeaseID, oldIdle, idle
 	if idle == oldIdle {
 		return lease, nil
 	} else if idle > oldIdle {
-		return lease, w.touches.renew(ctx, []int64{int64(lease)}, idle, true)
+		return lease, w.touches.renew(ctx, []int64{int64(lease)}, idle, 0, true)
 	}
 	old, err := w.client.List(ctx, &tenurepb.ListRequest{Ids: []int64{int64(lease)}})
 	if len(old) == 0 {

@@ -37,7 +37,7 @@ func (t *touches) touch(ctx context.Context, lease LeaseID, idle time.Duration) 
 	if t.collect(lease, idle) {
 		return nil
 	}
-	return t.renew(ctx, []int64{int64(lease)}, idle, false)
+	return t.renew(ctx, []int64{int64(lease)}, idle, 0, false)
 }
 
 // collect adds a lease to a batch. It returns false if the renewal cannot wait, because the session may expire or the client is closing.
@@ -62,8 +62,10 @@ func (t *touches) collect(lease LeaseID, idle time.Duration) bool {
 func (t *touches) renewLater(idle time.Duration, done chan struct{}) {
 	defer t.client.touchBatches.remove(done)
 	defer close(done)
-	// Closing the client ends this pause early.
-	sleep(t.client.touchBatches.ctx, idle/10)
+	delay := serverDelay(idle)
+	if isClosing := !sleep(t.client.touchBatches.ctx, idle/10); isClosing {
+		delay = 0
+	}
 	t.mu.Lock()
 	ids := slices.Sorted(maps.Keys(t.batches[idle]))
 	delete(t.batches, idle)
@@ -71,9 +73,9 @@ func (t *touches) renewLater(idle time.Duration, done chan struct{}) {
 	// After this time, the visitors count as idle. That limits the batches that wait during an outage.
 	ctx, cancel := context.WithTimeout(t.client.ctx, idle)
 	defer cancel()
-	err := t.renew(ctx, ids, idle, false)
+	err := t.renew(ctx, ids, idle, delay, false)
 	for errors.Is(err, ErrUnavailable) && sleep(ctx, min(idle/50, time.Second)) {
-		err = t.renew(ctx, ids, idle, false)
+		err = t.renew(ctx, ids, idle, 0, false)
 	}
 	if err != nil && t.client.ctx.Err() == nil {
 		t.client.log.Warn("web sessions were not renewed", "count", len(ids), "error", err)
@@ -81,13 +83,13 @@ func (t *touches) renewLater(idle time.Duration, done chan struct{}) {
 }
 
 // renew renews leases with the same idle timeout. With setsTTL, that is their TTL from now on.
-func (t *touches) renew(ctx context.Context, ids []int64, idle time.Duration, setsTTL bool) error {
+func (t *touches) renew(ctx context.Context, ids []int64, idle, delay time.Duration, setsTTL bool) error {
 	for batch := range slices.Chunk(ids, batchMax) {
 		request := &tenurepb.KeepAliveRequest{Ids: batch, ExpectedTtlMs: uint64(idle.Milliseconds())}
 		if setsTTL {
 			request.TtlMs = request.ExpectedTtlMs
 		}
-		answer, err := t.client.renewUnheld(ctx, request, idle)
+		answer, err := t.client.renewUnheld(ctx, request, idle, delay)
 		if err != nil {
 			return err
 		}

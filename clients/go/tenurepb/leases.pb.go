@@ -1286,6 +1286,9 @@ type KeepAliveRequest struct {
 	// The TTL that the client counts on. Leases that get less are exceptions, so it notices if somebody else has shortened their TTL. Older
 	// servers ignore it.
 	ExpectedTtlMs uint64 `protobuf:"varint,4,opt,name=expected_ttl_ms,json=expectedTtlMs,proto3" json:"expected_ttl_ms,omitempty"`
+	// How long the server may delay this renewal, so that it shares an fsync with others. 0: a caller waits, so it is committed at once.
+	// The server also applies its own limits. If this is not set, or the server is older, it guesses from the pace of the client.
+	MaxDelayMs    *uint32 `protobuf:"varint,5,opt,name=max_delay_ms,json=maxDelayMs,proto3,oneof" json:"max_delay_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1344,6 +1347,13 @@ func (x *KeepAliveRequest) GetSecret() string {
 func (x *KeepAliveRequest) GetExpectedTtlMs() uint64 {
 	if x != nil {
 		return x.ExpectedTtlMs
+	}
+	return 0
+}
+
+func (x *KeepAliveRequest) GetMaxDelayMs() uint32 {
+	if x != nil && x.MaxDelayMs != nil {
+		return *x.MaxDelayMs
 	}
 	return 0
 }
@@ -2944,12 +2954,15 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12)\n" +
 	"\aheld_by\x18\x03 \x01(\v2\x10.tenure.v1.LeaseR\x06heldBy\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"{\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xb3\x01\n" +
 	"\x10KeepAliveRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x16\n" +
 	"\x06secret\x18\x03 \x01(\tR\x06secret\x12&\n" +
-	"\x0fexpected_ttl_ms\x18\x04 \x01(\x04R\rexpectedTtlMs\"\x92\x01\n" +
+	"\x0fexpected_ttl_ms\x18\x04 \x01(\x04R\rexpectedTtlMs\x12%\n" +
+	"\fmax_delay_ms\x18\x05 \x01(\rH\x00R\n" +
+	"maxDelayMs\x88\x01\x01B\x0f\n" +
+	"\r_max_delay_ms\"\x92\x01\n" +
 	"\x11KeepAliveResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x120\n" +
 	"\n" +
@@ -3216,6 +3229,7 @@ func file_tenure_v1_leases_proto_init() {
 		(*Result_Lease)(nil),
 		(*Result_Refusal)(nil),
 	}
+	file_tenure_v1_leases_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
