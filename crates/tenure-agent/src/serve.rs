@@ -46,6 +46,7 @@ mod xds;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use tenure_client::Client;
 use tokio::{task::JoinSet, time::sleep};
 
@@ -74,7 +75,17 @@ pub struct Agent {
 
 impl Agent {
     /// Opens the sockets, and resumes the saved registrations. The cluster need not be reachable.
-    pub async fn start(client: Client, mut settings: Settings) -> Result<Agent, StartError> {
+    pub async fn start(client: Client, settings: Settings) -> Result<Agent, StartError> {
+        Agent::start_boxed(client, settings).await
+    }
+
+    /// An `async fn` and the tasks that it spawns are compiled in the crate that awaits it. The box keeps them in this crate, which is
+    /// optimized more than the program.
+    fn start_boxed(client: Client, settings: Settings) -> BoxFuture<'static, Result<Agent, StartError>> {
+        Box::pin(Agent::start_tasks(client, settings))
+    }
+
+    async fn start_tasks(client: Client, mut settings: Settings) -> Result<Agent, StartError> {
         settings.validate()?;
         let state_dir = StateDir::open(&settings.state_dir).map_err(StartError::System)?;
         let tokens = Tokens::load(&state_dir, &settings.token_files).map_err(StartError::Invalid)?;

@@ -9,6 +9,7 @@ pub(super) mod batches;
 mod delays;
 mod entry;
 pub(super) mod keys;
+mod own_writes;
 mod plan;
 mod read;
 mod recent;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 
 use tenure_client::Client;
 
-use self::{batches::BatchingClient, recent::Recent, watches::Watches};
+use self::{batches::BatchingClient, own_writes::OwnWrites, recent::Recent, watches::Watches};
 pub(super) use self::{
     entry::Entry,
     plan::{Operation, Refusal, Verb},
@@ -35,6 +36,7 @@ pub(super) struct Store {
     /// For releases of locks, which the cluster's rate limit does not refuse.
     releases: BatchingClient,
     recent: Recent,
+    pub(super) own_writes: OwnWrites,
     pub(super) watches: Arc<Watches>,
 }
 
@@ -44,6 +46,7 @@ impl Store {
             usual: BatchingClient::new(client.clone()),
             releases: BatchingClient::new(client.for_releases()),
             recent: Recent::default(),
+            own_writes: OwnWrites::default(),
             watches: Watches::new(client.clone()),
             client,
         }

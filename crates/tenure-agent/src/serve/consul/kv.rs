@@ -106,7 +106,8 @@ async fn apply(call: &Call, operation: Operation) -> Result<Response> {
         let [operation] = operations;
         return agent.consul_store.set(operation).await.map(|()| json(&true));
     }
-    match agent.consul_store.apply(&operations).await?.err().and_then(|mut failures| failures.pop()) {
+    match Box::pin(agent.consul_store.apply(&operations)).await?.err().and_then(|mut failures| failures.pop())
+    {
         None => Ok(json(&true)),
         Some((_, Refusal::Unmet(_))) => Ok(json(&false)),
         Some((_, Refusal::Session(why))) => Err(Problem::refused(why)),

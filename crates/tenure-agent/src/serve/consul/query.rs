@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use hyper::{StatusCode, header::HeaderValue};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use hyper::{
+    StatusCode,
+    header::{HeaderName, HeaderValue},
+};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::serve::{
     context::Context,
@@ -26,6 +29,10 @@ const OUTAGE_WAIT: Duration = Duration::from_millis(250);
 
 /// A query from an agent that may be ahead waits at least this long. So a client cannot spin between agents whose indexes differ.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+
+const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
+const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 
 pub(super) struct Read {
     /// The index of the client's last response.
@@ -134,12 +141,18 @@ impl Read {
         agent: &Context,
         query: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let cut_off = async {
-            sleep(OUTAGE_WAIT).await;
+        let outage = || async {
             tokio::select! {
                 problem = agent.leader_poll.until_failure() => problem,
                 problem = agent.nodes.until_lost() => problem,
             }
+        };
+        let cut_off = async {
+            let started_at = Instant::now();
+            // The timer starts only during an outage, because a short timer costs system calls.
+            outage().await;
+            sleep_until(started_at + OUTAGE_WAIT).await;
+            outage().await
         };
         tokio::select! {
             biased;
@@ -191,11 +204,12 @@ pub(super) fn check_datacenter(Call { query, agent, .. }: &Call) -> Result<()> {
 /// `age` is that of the copy. While the cluster confirms the copy, changes arrive at once, so it counts as 0.
 pub(super) fn with_index(response: Response, index: u64, age: Duration) -> Response {
     let is_current = age < OUTDATED_AFTER;
-    let last_contact_ms = if is_current { 0 } else { age.as_millis() as u64 };
+    let last_contact_ms =
+        if is_current { HeaderValue::from_static("0") } else { (age.as_millis() as u64).into() };
     response
-        .with("x-consul-index", index)
-        .with("x-consul-knownleader", HeaderValue::from_static(if is_current { "true" } else { "false" }))
-        .with("x-consul-lastcontact", last_contact_ms)
+        .with(INDEX, index)
+        .with(KNOWN_LEADER, HeaderValue::from_static(if is_current { "true" } else { "false" }))
+        .with(LAST_CONTACT, last_contact_ms)
 }
 
 /// Consul's clients repeat a request for keys or sessions only after status 500.

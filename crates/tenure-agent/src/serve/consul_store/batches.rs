@@ -45,7 +45,22 @@ pub(super) struct Batches {
 struct Job {
     operations: Vec<RequestOp>,
     key: Option<String>,
-    reply: oneshot::Sender<Result<TxnResponse>>,
+    reply: Reply,
+    /// Further callers of the same read.
+    other_replies: Vec<Reply>,
+}
+
+type Reply = oneshot::Sender<Result<TxnResponse>>;
+
+impl Job {
+    fn is_abandoned_read(&self) -> bool {
+        self.key.is_none() && self.reply.is_closed() && self.other_replies.iter().all(Reply::is_closed)
+    }
+
+    fn answer(self, result: Result<TxnResponse>) {
+        self.other_replies.into_iter().for_each(|reply| drop(reply.send(result.clone())));
+        let _ = self.reply.send(result);
+    }
 }
 
 impl Batches {
@@ -69,23 +84,34 @@ impl Batches {
 
     async fn send(self: &Arc<Self>, operations: Vec<RequestOp>, key: Option<&str>) -> Result<TxnResponse> {
         let (reply, replied) = oneshot::channel();
-        let job = Job { operations, key: key.map(str::to_owned), reply };
+        self.enqueue(Job { operations, key: key.map(str::to_owned), reply, other_replies: Vec::new() });
+        replied.await.map_err(Problem::unavailable)?
+    }
+
+    fn enqueue(self: &Arc<Self>, job: Job) {
         let start = || {
             tokio::spawn(Arc::clone(self).run());
             VecDeque::new()
         };
-        self.waiting().get_or_insert_with(start).push_back(job);
-        replied.await.map_err(Problem::unavailable)?
+        let mut waiting = self.waiting();
+        let jobs = waiting.get_or_insert_with(start);
+        match jobs.back_mut() {
+            // A change wakes all queries for its key in a row. The read is still unsent, so it is linearizable for each of them.
+            Some(last) if job.key.is_none() && last.operations == job.operations => {
+                last.other_replies.push(job.reply)
+            }
+            _ => jobs.push_back(job),
+        }
     }
 
     async fn run(self: Arc<Self>) {
         while let Some(jobs) = self.gather().await {
-            match self.client.txn(txn(jobs.iter().flat_map(|job| job.operations.clone()))).await {
+            match self.client.txn(txn(jobs.iter().flat_map(|job| job.operations.iter().cloned()))).await {
                 Ok(TxnResponse { header, responses, succeeded }) => {
                     let mut parts = responses.into_iter();
                     for job in jobs {
                         let responses = parts.by_ref().take(job.operations.len()).collect();
-                        let _ = job.reply.send(Ok(TxnResponse { header, responses, succeeded }));
+                        job.answer(Ok(TxnResponse { header, responses, succeeded }));
                     }
                 }
                 // Nothing was applied, and the refusal may concern only one of them.
@@ -99,7 +125,7 @@ impl Batches {
                         waiting.into_iter().flatten().for_each(|job| self.send_alone(job));
                     }
                     let problem = Problem::from(error);
-                    jobs.into_iter().for_each(|job| drop(job.reply.send(Err(problem.clone()))));
+                    jobs.into_iter().for_each(|job| job.answer(Err(problem.clone())));
                 }
             }
         }
@@ -111,7 +137,7 @@ impl Batches {
         loop {
             yield_now().await;
             let now = self.waiting().as_ref().map(VecDeque::len);
-            if now == count || now >= Some(GROUP_LEN_MAX) {
+            if now == count || now == Some(0) || now >= Some(GROUP_LEN_MAX) {
                 return self.next();
             }
             count = now;
@@ -127,7 +153,7 @@ impl Batches {
             // A transaction cannot write a key twice.
             if job.key.is_some() && jobs.iter().any(|other| other.key == job.key) {
                 self.send_alone(job);
-            } else {
+            } else if !job.is_abandoned_read() {
                 jobs.push(job);
             }
         }
@@ -138,10 +164,10 @@ impl Batches {
         Some(jobs)
     }
 
-    fn send_alone(&self, Job { operations, reply, .. }: Job) {
+    fn send_alone(&self, mut job: Job) {
         let client = self.client.clone();
-        let txn = txn(operations);
-        tokio::spawn(async move { drop(reply.send(client.txn(txn).await.map_err(Problem::from))) });
+        let txn = txn(job.operations.drain(..));
+        tokio::spawn(async move { job.answer(client.txn(txn).await.map_err(Problem::from)) });
     }
 
     fn waiting(&self) -> MutexGuard<'_, Option<VecDeque<Job>>> {

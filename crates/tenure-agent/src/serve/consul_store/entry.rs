@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tenure_client::{LeaseId, mvccpb::KeyValue};
 
 use super::{
-    keys::{HOLDER, META, VALUES},
+    keys::{self, HOLDER, META, VALUES},
     session::SessionId,
 };
 
@@ -75,8 +75,21 @@ impl Entry {
         })
     }
 
-    pub(super) fn meta(&self) -> Meta {
-        Meta { flags: self.flags, lock_index: self.lock_index, locked: self.session.is_some() }
+    /// The records that a write of this entry leaves, in order. Only the value has its `create_revision`.
+    pub(super) fn encode(&self) -> Vec<KeyValue> {
+        let record = |suffix, value, lease| KeyValue {
+            key: keys::beside(&self.key, suffix),
+            value,
+            lease,
+            mod_revision: self.modify_index,
+            ..KeyValue::default()
+        };
+        let lease = self.session.filter(|_| self.is_ephemeral).map_or(0, |id| id.lease().0);
+        let value = KeyValue { create_revision: self.create_index, ..record("", self.value.clone(), lease) };
+        let meta = Meta { flags: self.flags, lock_index: self.lock_index, locked: self.session.is_some() };
+        let meta = meta.encode().map(|meta| record(META, meta.into(), lease));
+        let holder = self.session.map(|id| record(HOLDER, id.to_string().into(), id.lease().0));
+        [value].into_iter().chain(meta).chain(holder).collect()
     }
 }
 

@@ -68,7 +68,7 @@ impl Store {
         let found = match selection {
             Selection::Key(key) if !is_stale => {
                 let response = self.usual.reads.read(vec![get(selection.range()).into()]).await?;
-                self.recent.note_lock(key, records(&response, 0));
+                self.recent.note_lock(key, records(&response, 0), None);
                 Found {
                     entries: Entry::decode(records(&response, 0)).collect(),
                     revision: revision(&response),
@@ -78,7 +78,7 @@ impl Store {
             Selection::Names { separator: None, .. } => {
                 entries(&self.list(get(selection.range()).keys_only()).await?)
             }
-            Selection::Names { .. } => self.folders(selection, get).await?,
+            Selection::Names { .. } => Box::pin(self.folders(selection, get)).await?,
         };
         if found.revision < latest && !is_stale {
             self.watches.start_again();
@@ -129,7 +129,7 @@ impl Store {
     }
 
     async fn list(&self, get: Get) -> Result<RangeResponse> {
-        self.client.get_at_most(get, LIST_BYTES_MAX).await?.ok_or_else(|| {
+        Box::pin(self.client.get_at_most(get, LIST_BYTES_MAX)).await?.ok_or_else(|| {
             let text = format!(
                 "the list is larger than {} MiB; use a longer prefix, or ?keys",
                 LIST_BYTES_MAX >> 20

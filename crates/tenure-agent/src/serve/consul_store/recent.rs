@@ -24,17 +24,17 @@ pub(super) struct Recent {
     sessions: Mutex<HashMap<Bytes, KeyValue>>,
 }
 
-/// While it exists, other writers of the key wait in [`Recent::take_lock`]. Only one of them can get a lock, so the others need only read.
+/// While it exists, other writers of the key wait in [`Recent::lock`]. Only one of them can get a lock, so the others need only read.
 pub(super) type RecordsGuard = OwnedMutexGuard<Records>;
 
 impl Recent {
-    /// Takes note of the records of an entry, if it has more than a value.
-    pub(super) fn note_lock(&self, key: &str, records: &[KeyValue]) {
+    /// Takes note of the records of an entry, if it has more than a value. While a writer has the guard, only that writer can do so.
+    pub(super) fn note_lock(&self, key: &str, records: &[KeyValue], guard: Option<RecordsGuard>) {
         if records.len() < 2 || records.iter().map(size).sum::<usize>() > BYTES_MAX {
             return;
         }
-        let mut locks = with_room(&self.locks);
-        if let Ok(mut known) = locks.entry(key.to_owned()).or_default().try_lock() {
+        let lock = || Arc::clone(with_room(&self.locks).entry(key.to_owned()).or_default());
+        if let Some(mut known) = guard.or_else(|| lock().try_lock_owned().ok()) {
             *known = Some(records.iter().map(copy).collect());
         }
     }
@@ -46,10 +46,9 @@ impl Recent {
         }
     }
 
-    pub(super) async fn take_lock(&self, key: &str) -> Option<(Vec<KeyValue>, RecordsGuard)> {
+    pub(super) async fn lock(&self, key: &str) -> Option<RecordsGuard> {
         let known = Arc::clone(with_room(&self.locks).get(key)?);
-        let mut guard = known.lock_owned().await;
-        Some((guard.take()?, guard))
+        Some(known.lock_owned().await)
     }
 
     pub(super) fn session(&self, key: &str) -> Option<KeyValue> {

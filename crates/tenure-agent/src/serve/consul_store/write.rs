@@ -21,6 +21,7 @@ use super::{
     entry::{Entry, Meta},
     keys::{self, HOLDER, META, SESSIONS},
     plan::{Failure, Operation, Plan, Refusal, Snapshot, Verb, decode},
+    recent::RecordsGuard,
     session::SessionId,
 };
 use crate::serve::problem::{Problem, Result};
@@ -95,7 +96,7 @@ impl Store {
             if is_read_only || !plan.has_writes() && tree_reads(operations).is_empty() {
                 return Ok(Ok(plan.results));
             }
-            if let Some(results) = self.commit(operations, &plan, &snapshot, read_at).await? {
+            if let Some(results) = self.commit(operations, &plan, &snapshot, read_at, None).await? {
                 return Ok(Ok(results));
             }
         }
@@ -114,7 +115,7 @@ impl Store {
             Txn::new().when(has_same_meta).then(put.otherwise(Put::new(keys::value(key), value.clone())));
         let operations = [operation];
         if !self.write(txn, &operations).await?.succeeded {
-            self.apply(&operations).await?.expect("a plain write has no conditions");
+            Box::pin(self.apply(&operations)).await?.expect("a plain write has no conditions");
         }
         Ok(())
     }
@@ -124,15 +125,18 @@ impl Store {
         let [Operation { verb: Verb::Lock | Verb::Unlock, key, session, .. }] = operations else {
             return Ok(None);
         };
-        let Some((mut records, _guard)) = self.recent.take_lock(key).await else { return Ok(None) };
+        let Some(mut guard) = self.recent.lock(key).await else { return Ok(None) };
+        let Some(mut records) = guard.clone() else { return Ok(None) };
         records.extend(session.parse().ok().and_then(|id: SessionId| self.recent.session(&id.key())));
         let snapshot = snapshot(records);
         let plan = Plan::of(operations, &snapshot, i64::MAX);
         if !plan.failures.is_empty() || !plan.has_writes() {
             return Ok(None);
         }
+        // If the write fails, the next writer reads.
+        *guard = None;
         // Nothing is known about a lock delay. At revision 0, there was none.
-        self.commit(operations, &plan, &snapshot, 0).await
+        self.commit(operations, &plan, &snapshot, 0, Some(guard)).await
     }
 
     /// Sends the writes of a plan. Returns `None` if its snapshot is outdated.
@@ -142,18 +146,28 @@ impl Store {
         plan: &Plan<'_>,
         snapshot: &Snapshot,
         read_at: i64,
+        guard: Option<RecordsGuard>,
     ) -> Result<Option<Vec<Entry>>> {
         // No write depends on the content of a tree, so trees are read at the revision of the writes.
         let txn = conditional(
             &conditions(operations, snapshot, read_at),
-            [tree_reads(operations), writes(plan)].concat(),
+            tree_reads(operations).into_iter().chain(writes(plan)).collect(),
         );
+        let key = batched_key(operations);
+        let queries = key.and_then(|key| self.own_writes.take_queries(key));
         match self.write(txn, operations).await {
             Ok(response) if response.succeeded => {
                 let written_at = self.watches.note(revision(&response));
                 let mut with_trees = self::snapshot(all_records(response));
                 with_trees.extend(snapshot.clone());
-                Ok(Some(Plan::of(operations, &with_trees, written_at).results))
+                let mut written = Plan::of(operations, &with_trees, written_at);
+                if let Some(entry) = key.and_then(|key| written.entries.remove(key)?) {
+                    self.recent.note_lock(&entry.key, &entry.encode(), guard);
+                    if let Some(queries) = queries {
+                        queries.send_replace(Some(entry));
+                    }
+                }
+                Ok(Some(written.results))
             }
             // A session has just ended.
             Err(problem) if problem.reason != Some(Reason::LeaseNotFound) => Err(problem),
@@ -172,7 +186,7 @@ impl Store {
     async fn write(&self, txn: Txn, operations: &[Operation]) -> Result<TxnResponse> {
         match batched_key(operations) {
             Some(key) => self.client_for(operations).writes.write(txn, key).await,
-            None => match self.client_for(operations).client.txn(txn).await {
+            None => match Box::pin(self.client_for(operations).client.txn(txn)).await {
                 Err(error) if is_failed_guard(&error) => {
                     Ok(TxnResponse { succeeded: false, ..TxnResponse::default() })
                 }
@@ -190,7 +204,7 @@ impl Store {
             .filter_map(|key| snapshot.get(&keys::delay(key)));
         let due: Vec<_> = delays.filter(|record| !Delay::is_running(record)).collect();
         if !due.is_empty() {
-            self.start_delays(&due).await?;
+            Box::pin(self.start_delays(&due)).await?;
         }
         Ok(!due.is_empty())
     }
@@ -256,13 +270,10 @@ fn writes(plan: &Plan) -> Vec<RequestOp> {
     let mut records = BTreeMap::<Bytes, Option<(Bytes, LeaseId)>>::new();
     let no_lease = LeaseId(0);
     for (key, entry) in &plan.entries {
-        let session = entry.as_ref().and_then(|entry| entry.session);
-        let is_ephemeral = entry.as_ref().is_some_and(|entry| entry.is_ephemeral);
-        let lease = session.filter(|_| is_ephemeral).map_or(no_lease, SessionId::lease);
-        let meta = entry.as_ref().and_then(|entry| entry.meta().encode());
-        records.insert(keys::value(key), entry.as_ref().map(|entry| (entry.value.clone(), lease)));
-        records.insert(keys::beside(key, META), meta.map(|meta| (meta.into(), lease)));
-        records.insert(keys::beside(key, HOLDER), session.map(|id| (id.to_string().into(), id.lease())));
+        records.extend(["", META, HOLDER].map(|suffix| (keys::beside(key, suffix), None)));
+        for record in entry.iter().flat_map(Entry::encode) {
+            records.insert(record.key, Some((record.value, LeaseId(record.lease))));
+        }
     }
     for (key, delay) in &plan.delays {
         records.insert(keys::delay(key), delay.as_ref().map(|delay| (delay.encode().into(), no_lease)));

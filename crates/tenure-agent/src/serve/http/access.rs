@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use hyper::{
     HeaderMap,
-    header::{AUTHORIZATION, HOST, ORIGIN},
+    header::{AUTHORIZATION, HOST, HeaderName, ORIGIN},
 };
 
 use crate::serve::{
@@ -13,6 +13,11 @@ use crate::serve::{
     settings::Settings,
     tokens::{Role, Roles, Tokens},
 };
+
+static TOKEN_HEADERS: [HeaderName; 2] =
+    [HeaderName::from_static("tenure-token"), HeaderName::from_static("x-consul-token")];
+const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// What a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,7 +150,7 @@ pub(in crate::serve) fn authorize_token(
 
 /// On the routes of web sessions, `Authorization` belongs to the session.
 pub(in crate::serve) fn token(headers: &HeaderMap, need: Need) -> Option<&[u8]> {
-    let own = ["tenure-token", "x-consul-token"].into_iter().filter_map(|name| headers.get(name));
+    let own = TOKEN_HEADERS.iter().filter_map(|name| headers.get(name));
     let bearer = || bearer(headers).filter(|_| !matches!(need, Need::Sessions | Need::SessionToken));
     own.map(|value| value.as_bytes()).find(|token| !token.is_empty()).or_else(|| bearer().map(str::as_bytes))
 }
@@ -166,7 +171,7 @@ pub(in crate::serve) fn check_site(
         return Ok(());
     }
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-    let host = text(HOST.as_str());
+    let host = text(HOST);
     if let Some(host) = host.filter(|host| policy.checks_host && !is_own(host, hosts)) {
         return Err(Problem::forbidden(format!(
             "the header Host is {host:?}, which is not a name of this agent; add it with --allow-host"
@@ -179,9 +184,9 @@ pub(in crate::serve) fn check_site(
             .is_some_and(|((_, origin), host)| origin.eq_ignore_ascii_case(host))
     };
     // Browsers send no `Origin` for images, scripts and links. A link may lead to a public page.
-    let is_link = need == Need::Nothing && text("sec-fetch-mode") == Some("navigate");
-    let is_embedded = matches!(text("sec-fetch-site"), Some("cross-site" | "same-site")) && !is_link;
-    if is_embedded || text(ORIGIN.as_str()).is_some_and(|origin| !is_same(origin)) {
+    let is_link = need == Need::Nothing && text(FETCH_MODE) == Some("navigate");
+    let is_embedded = matches!(text(FETCH_SITE), Some("cross-site" | "same-site")) && !is_link;
+    if is_embedded || text(ORIGIN).is_some_and(|origin| !is_same(origin)) {
         return Err(Problem::forbidden(
             "the request comes from another website, which must not use the agent. A proxy must forward the header Host, with its port",
         ));

@@ -1,7 +1,7 @@
 //! Blocking queries for Consul's keys, also under faults.
 
 use serde_json::{Value, json};
-use tenure_client::Delete;
+use tenure_client::{Delete, Put};
 use tenure_testkit::{TestAgent, TestCluster, eventually, simulate};
 
 /// Whether the write has taken effect.
@@ -11,6 +11,28 @@ pub(super) async fn put(agent: &TestAgent, path: &str, value: &str) -> bool {
 
 pub(super) async fn entry(agent: &TestAgent, key: &str) -> Value {
     agent.get(&format!("/v1/kv/{key}")).await.json()[0].clone()
+}
+
+pub(super) async fn txn_count(cluster: &TestCluster) -> f64 {
+    cluster.metric("m1", r#"grpc_server_started_total{grpc_method="Txn""#).await
+}
+
+#[test]
+fn the_queries_that_one_change_wakes_share_a_read() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let mut queries = Vec::new();
+        for _ in 0..100 {
+            queries.push(agent.block("/v1/kv/k?raw").await);
+        }
+        let before = txn_count(&cluster).await;
+        cluster.admin().put(Put::new("/consul/kv/k", "new")).await.unwrap();
+        for query in queries {
+            assert_eq!(query.reply().await.text(), "new");
+        }
+        assert_eq!(txn_count(&cluster).await - before, 1.0);
+    });
 }
 
 #[test]

@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use tenure_agent::reports::explain::explain;
 use tenure_client::KeyRange;
 use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, eventually, simulate};
+use tokio::time::sleep;
 
-use super::kv::{entry, put};
+use super::kv::{entry, put, txn_count};
 use super::{SECOND, keys, register, with_ttl};
 
 async fn create(agent: &TestAgent, terms: Value) -> String {
@@ -159,6 +160,56 @@ fn the_rate_limit_slows_the_agent_down_but_ends_no_session() {
             cluster.metric("m1", "tenure_requests_limited_total").await >= 5.0
         })
         .await;
+    });
+}
+
+#[test]
+fn after_its_own_write_an_agent_needs_no_read_of_a_lock() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        for key in ["release", "delete"] {
+            let id = create(&agent, json!({"Behavior": key})).await;
+            let change = async |verb| put(&agent, &format!("{key}?{verb}={id}&flags=7"), verb).await;
+            assert!(change("acquire").await);
+            sleep(SECOND).await;
+            let before = txn_count(&cluster).await;
+            assert!(change("release").await && change("acquire").await);
+            assert_eq!(txn_count(&cluster).await - before, 2.0);
+
+            let path = format!("/v1/kv/{key}");
+            for verb in ["release", "acquire"] {
+                let query = agent.block(&path).await;
+                sleep(SECOND).await;
+                let before = txn_count(&cluster).await;
+                assert!(change(verb).await);
+                let woken = query.reply().await;
+                assert_eq!(txn_count(&cluster).await - before, 1.0);
+                let read = agent.get(&path).await;
+                assert_eq!((woken.index(), woken.json()), (read.index(), read.json()));
+            }
+        }
+    });
+}
+
+#[test]
+fn a_query_does_not_get_an_outdated_write_whose_response_is_late() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let one = cluster.agent("a").await;
+        let other = cluster.agent("b").await;
+        let id = create(&one, json!({})).await;
+        assert!(acquire(&one, "k", &id).await);
+        let index = one.get("/v1/kv/k").await.index();
+        cluster.delay("a", SECOND / 2);
+        let release = one.request("PUT", &format!("/v1/kv/k?release={id}")).body("old").start();
+        while entry(&other, "k").await.get("Session").is_some() {
+            sleep(SECOND / 100).await;
+        }
+        assert!(put(&other, "k", "new").await);
+        cluster.heal("a");
+        assert_eq!(one.get(&format!("/v1/kv/k?raw&index={index}")).await.text(), "new");
+        assert_eq!(release.reply().await.json(), true);
     });
 }
 

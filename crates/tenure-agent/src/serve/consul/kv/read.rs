@@ -139,6 +139,18 @@ impl Query<'_> {
 
     /// Waits for a change. Returns `seen` too, if there was none.
     async fn after(&self, seen: i64) -> Result<(Found, Option<i64>)> {
+        let own_write = self.agent.consul_store.own_writes.next(self.selection.path(), seen);
+        let is_ordinary_key = self.sees_keys && self.near.is_none() && !self.selection.is_list();
+        tokio::select! {
+            biased;
+            entry = own_write, if is_ordinary_key => {
+                Ok((Found { revision: entry.modify_index, entries: vec![entry] }, None))
+            }
+            found = self.read_after_change(seen) => found,
+        }
+    }
+
+    async fn read_after_change(&self, seen: i64) -> Result<(Found, Option<i64>)> {
         let mut known = seen;
         loop {
             let has_changed = self.read.until_change(self.agent, self.change(known)).await?;
@@ -190,7 +202,7 @@ impl Query<'_> {
         if !self.selection.is_list() {
             return Ok(found);
         }
-        let ListedSets { names, source } = Box::pin(self.listed_sets()).await?;
+        let ListedSets { names, source } = self.listed_sets().await?;
         match source {
             _ if self.sees_keys => {}
             Some((_, revision)) => found.revision = self.agent.consul_store.watches.note(revision),
@@ -217,7 +229,8 @@ impl Query<'_> {
             return Ok(ListedSets::default());
         };
         let get = Get::new(range.clone()).keys_only();
-        match self.agent.client.get(if self.read.is_stale { get.serializable() } else { get }).await {
+        match Box::pin(self.agent.client.get(if self.read.is_stale { get.serializable() } else { get })).await
+        {
             Err(error) if error.is_permission_denied() => {
                 let named = self.near.iter().filter(|(_, followed)| exists(&followed.latest.borrow()));
                 Ok(ListedSets { names: named.map(|(name, _)| (*name).to_owned()).collect(), source: None })

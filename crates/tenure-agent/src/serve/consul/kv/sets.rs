@@ -58,7 +58,7 @@ pub(super) fn range(prefix: &str) -> Option<KeyRange> {
 pub(in crate::serve::consul) async fn protect(agent: &Context, operations: &[Operation]) -> Result<()> {
     let names: BTreeSet<_> = operations.iter().filter_map(|operation| folder(&operation.key)).collect();
     for name in names {
-        if agent.client.get(Get::key(set_key(name)).count_only()).await?.count > 0 {
+        if Box::pin(agent.client.get(Get::key(set_key(name)).count_only())).await?.count > 0 {
             let text = format!(
                 "{PREFIX}{name}/ shows a configuration set; change it with `tenure config set`, or at /api/v1/config/{name}"
             );
