@@ -4,11 +4,14 @@
 use std::time::Duration;
 
 use tenure_proto::etcdserverpb::{self as pb, lease_client::LeaseClient};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tokio_stream::{StreamExt, wrappers::ReceiverStream};
+use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use crate::{
-    channel::{CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules, renewal_stream::Renewal},
+    channel::{
+        CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules,
+        renewal_stream::{Renewal, delay_ms},
+    },
     clock::{Deadline, Moment},
     error::{ClientError, denial},
 };
@@ -50,18 +53,45 @@ pub(crate) fn answered(ttl_s: i64) -> Option<Duration> {
     u64::try_from(ttl_s).ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
 }
 
-impl Renewal for pb::LeaseKeepAliveRequest {
+/// Says how long Tenure may delay the renewals of a stream, because etcd's message has no field for that. etcd ignores it.
+const MAX_DELAY: &str = "tenure-max-delay-ms";
+
+/// A renewal in etcd's API.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct EtcdRenewal {
+    pub(crate) id: LeaseId,
+    /// The allowed delay if it is the first renewal of its stream.
+    pub(crate) first_delay: Duration,
+    /// The allowed delay of all later renewals on that stream.
+    pub(crate) later_delay: Duration,
+}
+
+impl Renewal for EtcdRenewal {
     type Answer = pb::LeaseKeepAliveResponse;
 
     async fn stream(
         channel: CallChannel,
         requests: Request<ReceiverStream<Self>>,
     ) -> Result<Response<Streaming<pb::LeaseKeepAliveResponse>>, Status> {
-        lease(channel).lease_keep_alive(requests).await
+        let message = |renewal: EtcdRenewal| pb::LeaseKeepAliveRequest { id: renewal.id.0 };
+        lease(channel).lease_keep_alive(requests.map(|renewals| renewals.map(message))).await
     }
 
     fn header(answer: &pb::LeaseKeepAliveResponse) -> Option<&pb::ResponseHeader> {
         answer.header.as_ref()
+    }
+
+    fn delay(&self) -> Duration {
+        self.first_delay
+    }
+
+    fn without_delay(self) -> Self {
+        EtcdRenewal { first_delay: Duration::ZERO, ..self }
+    }
+
+    fn add_metadata(&self, metadata: &mut MetadataMap) {
+        let delays = format!("{},{}", delay_ms(self.first_delay), delay_ms(self.later_delay));
+        metadata.insert(MAX_DELAY, delays.parse().expect("digits and commas are valid"));
     }
 }
 
@@ -78,8 +108,8 @@ impl Client {
             .unary(self.at_most_once(), |channel| {
                 let sent_at = channel.sent_at();
                 async move {
-                    let response = lease(channel).lease_grant(request).await?;
-                    Ok(response.map(|response| (sent_at, response)))
+                    let response = channel.unary("/etcdserverpb.Lease/LeaseGrant", &request).await?;
+                    Ok(response.map(|response: pb::LeaseGrantResponse| (sent_at, response)))
                 }
             })
             .await?;
@@ -106,7 +136,7 @@ impl Client {
     ) -> Result<pb::LeaseRevokeResponse, ClientError> {
         self.pending_children.give_up([id]);
         self.unary(rules, |channel| async move {
-            lease(channel).lease_revoke(pb::LeaseRevokeRequest { id: id.0 }).await
+            channel.unary("/etcdserverpb.Lease/LeaseRevoke", &pb::LeaseRevokeRequest { id: id.0 }).await
         })
         .await
         .map_err(|error| if error.is_lease_not_found() { ClientError::LeaseNotFound { id } } else { error })
@@ -119,10 +149,9 @@ impl Client {
         id: LeaseId,
         keys: bool,
     ) -> Result<pb::LeaseTimeToLiveResponse, ClientError> {
-        let response = self
-            .unary(Repeat::Harmless, |channel| async move {
-                lease(channel).lease_time_to_live(pb::LeaseTimeToLiveRequest { id: id.0, keys }).await
-            })
+        let request = pb::LeaseTimeToLiveRequest { id: id.0, keys };
+        let response: pb::LeaseTimeToLiveResponse = self
+            .unary(Repeat::Harmless, |channel| channel.unary("/etcdserverpb.Lease/LeaseTimeToLive", &request))
             .await?;
         // 0 means that the lease is in its last second. Only a negative number means that it does not exist.
         if response.ttl < 0 { Err(ClientError::LeaseNotFound { id }) } else { Ok(response) }
@@ -144,7 +173,9 @@ impl Client {
             .unary(Repeat::Harmless, |channel| {
                 let sent_at = Moment::now();
                 async move {
-                    let request = tokio_stream::once(pb::LeaseKeepAliveRequest { id: id.0 });
+                    let mut request =
+                        Request::new(tokio_stream::once(pb::LeaseKeepAliveRequest { id: id.0 }));
+                    request.metadata_mut().insert(MAX_DELAY, 0_u32.into());
                     let mut answers = lease(channel).lease_keep_alive(request).await?.into_inner();
                     match answers.message().await? {
                         Some(answer) => Ok(Response::new((sent_at, answer))),

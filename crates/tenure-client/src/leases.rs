@@ -35,7 +35,7 @@ use crate::{
     channel::{
         CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules,
         cluster_check::ClusterCheck,
-        renewal_stream::{Renewal, RenewalStream},
+        renewal_stream::{Renewal, RenewalStream, delay_ms, server_delay_max},
     },
     clock::{Deadline, Moment},
     error::{ClientError, denial},
@@ -189,8 +189,13 @@ impl Client {
         }
         let count = leases.len();
         // Older servers would ignore these fields.
-        let has_secrets = leases.iter().any(needs_secret);
-        let reserves = leases.iter().any(|lease| lease.reserved);
+        let method = if leases.iter().any(needs_secret) {
+            "/tenure.v1.Leases/GrantHolderOnly"
+        } else if leases.iter().any(|lease| lease.reserved) {
+            "/tenure.v1.Leases/GrantReserved"
+        } else {
+            "/tenure.v1.Leases/Grant"
+        };
         let writes_keys = leases.iter().any(|lease| !lease.keys.is_empty());
         let rules = if writes_keys || leases.iter().any(|lease| !lease.resource.is_empty()) {
             let repeat = if writes_keys { Repeat::Never } else { Repeat::Idempotent };
@@ -198,21 +203,13 @@ impl Client {
         } else {
             Rules::HEDGED_WRITE
         };
-        let request = pb::GrantRequest { leases };
+        let request = &pb::GrantRequest { leases };
         let (sent_at, response) = self
             .unary(rules, |channel| {
                 attempt_count.fetch_add(1, Ordering::Relaxed);
                 let sent_at = channel.sent_at();
-                let request = request.clone();
                 async move {
-                    let mut service = self::leases(channel);
-                    let response = if has_secrets {
-                        service.grant_holder_only(request).await?
-                    } else if reserves {
-                        service.grant_reserved(request).await?
-                    } else {
-                        service.grant(request).await?
-                    };
+                    let response = channel.unary(method, request).await?;
                     Ok(response.map(|response| (sent_at, response)))
                 }
             })
@@ -240,7 +237,7 @@ impl Client {
             .unary(Repeat::Harmless, |channel| {
                 let request =
                     pb::KeepAliveRequest { ids: ids.clone(), secret: self.secret(), ..Default::default() };
-                let request = tokio_stream::once(request);
+                let request = tokio_stream::once(request.without_delay());
                 async move {
                     match leases(channel).keep_alive(request).await?.into_inner().message().await? {
                         Some(answer) => Ok(Response::new(answer)),
@@ -297,11 +294,7 @@ impl Client {
         rules: Rules,
     ) -> Result<RevokeResponse, ClientError> {
         self.pending_children.give_up(request.ids.iter().copied().map(LeaseId));
-        self.unary(rules, |channel| {
-            let request = request.clone();
-            async move { leases(channel).revoke(request).await }
-        })
-        .await
+        self.unary(rules, |channel| channel.unary("/tenure.v1.Leases/Revoke", &request)).await
     }
 
     /// A page of the lease table. [`Client::lease_pages`] reads all pages.
@@ -309,12 +302,8 @@ impl Client {
     /// Older servers ignore `state`, `holder_prefix`, `contains` and `caches`, so this method checks them again. A page can then be empty,
     /// even if more follow. They do not know who is `waiting`, so that condition fails with [`ClientError::Unsupported`].
     pub async fn list_leases(&self, request: ListRequest) -> Result<ListResponse, ClientError> {
-        let mut page = self
-            .unary(Repeat::Harmless, |channel| {
-                let request = request.clone();
-                async move { leases(channel).list(request).await }
-            })
-            .await?;
+        let mut page: ListResponse =
+            self.unary(Repeat::Harmless, |channel| channel.unary("/tenure.v1.Leases/List", &request)).await?;
         if request.waiting && page.leases.iter().any(|lease| !lease.waiting) {
             let endpoint = self.current().map_or_else(|| "the server".to_owned(), |link| link.endpoint);
             return Err(ClientError::Unsupported { endpoint });
@@ -360,6 +349,7 @@ fn contains(name: &[u8], lowercase_part: &str) -> bool {
 pub struct Renewals {
     stream: RenewalStream<pb::KeepAliveRequest>,
     timeout: Duration,
+    delay: Duration,
     secret: String,
 }
 
@@ -386,6 +376,7 @@ impl Renewals {
         Renewals {
             stream: RenewalStream::new(client, ClusterCheck::default()),
             timeout,
+            delay: Duration::ZERO,
             secret: client.secret(),
         }
     }
@@ -395,6 +386,12 @@ impl Renewals {
     pub fn needed_within(mut self, time: Duration) -> Renewals {
         self.stream.needed_within = time;
         self
+    }
+
+    /// Says that the renewals run on a timer, and that nobody waits for them. The server may then delay each call of [`Renewals::renew`] by
+    /// 2 % of `shortest_ttl`, at most 200 ms, so that many clients share one fsync. By default, and after an error, it commits at once.
+    pub fn in_background(self, shortest_ttl: Duration) -> Renewals {
+        Renewals { delay: server_delay_max(shortest_ttl), ..self }
     }
 
     /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases. With `ttl`, that is their TTL from now on. After an error, the next call uses
@@ -407,9 +404,9 @@ impl Renewals {
             ttl_ms,
             secret,
             expected_ttl_ms: 0,
-            max_delay_ms: None,
+            max_delay_ms: Some(delay_ms(self.delay)),
         };
-        let timeout = self.timeout.saturating_add(self.stream.server_delay_max());
+        let timeout = self.timeout.saturating_add(self.stream.server_delay_max(&request));
         let (sent_at, answer) = self.stream.ask(request, timeout).await?;
         if ids.len() == 1 {
             check_permitted(&answer)?;
@@ -450,5 +447,13 @@ impl Renewal for pb::KeepAliveRequest {
 
     fn header(answer: &pb::KeepAliveResponse) -> Option<&ResponseHeader> {
         answer.header.as_ref()
+    }
+
+    fn delay(&self) -> Duration {
+        Duration::from_millis(self.max_delay_ms().into())
+    }
+
+    fn without_delay(self) -> Self {
+        pb::KeepAliveRequest { max_delay_ms: Some(0), ..self }
     }
 }

@@ -182,6 +182,8 @@ impl Input {
 /// How a client sends its renewals. This shows whether it waits for the response, and so how long a renewal can wait for others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
+    /// The client has said how long the renewal may wait. All other paces are the server's guesses.
+    Stated { delay_max: Nanos },
     /// The renewal directly follows a response. The client probably waits for each one.
     Blocked,
     /// The client may be waiting. For example, its stream is new, or has not renewed this lease before.
@@ -193,13 +195,20 @@ pub enum Pace {
 }
 
 impl Pace {
-    /// One of the paces, for tests with arbitrary input. Half of them are periodic.
+    /// The renewal must not wait. It takes all waiting renewals along.
+    pub const AT_ONCE: Pace = Pace::Stated { delay_max: Nanos::ZERO };
+
+    /// One of the paces, for tests with arbitrary input. Half of them can wait long.
     pub fn arbitrary(number: u64) -> Pace {
-        match number % 6 {
+        match number % 12 {
             0 => Pace::Blocked,
-            1 => Pace::Unknown,
-            2 => Pace::Flowing,
-            more => Pace::Periodic { idle: Nanos::from_secs(more - 2) },
+            1 | 7 => Pace::Unknown,
+            2 | 8 => Pace::Flowing,
+            more @ 3..=5 => Pace::Periodic { idle: Nanos::from_secs(more - 2) },
+            6 => Pace::AT_ONCE,
+            9 => Pace::Stated { delay_max: Nanos::from_millis(10) },
+            10 => Pace::Stated { delay_max: Nanos::from_millis(100) },
+            _ => Pace::Stated { delay_max: Nanos::from_secs(3600) },
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! A service makes no decisions. It converts the request, asks the replica through [`Handle`], and converts the response. No task is
 //! spawned for a request or a stream. The state of an open stream is a few fields, polled by the task that sends its responses. The
-//! exception is [`reflection`], whose library spawns a task for each stream.
+//! exceptions are [`reflection`], whose library spawns a task for each stream, and multiplexed calls, which get no task from hyper.
 
 mod admission;
 mod decoding;
@@ -54,6 +54,7 @@ use crate::driver::members::Members;
 use crate::renewals::idleness::{HostsAnswered, Idleness};
 use crate::renewals::pacer::Pacer;
 use crate::renewals::renewers::{Renewers, Renewing};
+use crate::renewals::stream_delays::StreamDelays;
 use crate::space::quota_warning::Forecast;
 use crate::telemetry::audit::Subject;
 use crate::telemetry::clients::Clients;
@@ -133,6 +134,7 @@ pub(crate) struct Limits {
     /// The quota, for the response to `Status`. The replica enforces it.
     pub(crate) quota_bytes: u64,
     pub(crate) max_learners: u32,
+    pub(crate) max_concurrent_streams: u32,
 }
 
 impl Default for Limits {
@@ -146,6 +148,7 @@ impl Default for Limits {
             request_timeout: Duration::from_secs(7),
             quota_bytes: 2 << 30,
             max_learners: 1,
+            max_concurrent_streams: u32::MAX,
         }
     }
 }
@@ -173,12 +176,13 @@ impl Context {
     }
 
     /// Starts to track a new stream of renewals: which leases it renews, and at what pace.
-    fn observe_renewals<T>(&self, request: &Request<T>) -> (Renewing, Pacer) {
+    fn observe_renewals<T>(&self, request: &Request<T>) -> Result<(Renewing, Pacer), Status> {
+        let pacer = match StreamDelays::of(request.metadata())? {
+            Some(delays) => Pacer::with_delays(delays),
+            None => Pacer::new(Idleness::of(&self.hosts_answered, request)),
+        };
         let renewing = self.renewers.stream(request.extensions().get());
-        (
-            renewing.of_caller(Caller::of(request.extensions()), Arc::clone(&self.clients)),
-            Pacer::new(Idleness::of(&self.hosts_answered, request)),
-        )
+        Ok((renewing.of_caller(Caller::of(request.extensions()), Arc::clone(&self.clients)), pacer))
     }
 
     /// Counts leases for the client that has granted them.
@@ -297,6 +301,7 @@ pub(crate) fn services(ctx: Context) -> Services {
         named(Gate::new(etcd::watch::WatchServer::new, ctx.clone())),
         checked!(pb::lease_server::LeaseServer<_>, etcd::lease::Lease::new),
         checked!(tenure_proto::leases::leases_server::LeasesServer<_>, tenure::Leases::new),
+        named(Gate::new(tenure::Calls::server, ctx.clone())),
         named(Gate::new(tenure::Transactions::server, ctx.clone())),
         checked!(tenure_proto::leases::caches_server::CachesServer<_>, tenure::Caches::new),
         checked!(tenure_proto::leases::clients_server::ClientsServer<_>, tenure::Clients::new),

@@ -283,6 +283,8 @@ pub enum Finding {
     CheckpointDiffers { applied: u64 },
     /// The lease clock in the state went back.
     ClockWentBack { before: Nanos, after: Nanos },
+    /// A member planned to hold a renewal back for longer than its client allowed.
+    RenewalDelayed { member: u64, excess: Nanos },
     /// This did not happen in time after the end of all faults.
     Stuck { what: String },
     /// Members have different log entries at the same index and term.

@@ -11,7 +11,7 @@ use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::wal::{Settings, WalOp, Writer};
 use tenure_replica::{Config, Replica};
 use tenure_state::bugs::{Bug, Bugs};
-use tenure_state::ids::{MemberId, RevisionAt};
+use tenure_state::ids::{MemberId, Nanos, RevisionAt};
 use tenure_state::record::Record;
 
 use crate::clock::{Clock, MS};
@@ -113,6 +113,8 @@ pub struct Process {
     pub leads: bool,
     /// The member has proposed its name and client URLs, and waits for the response.
     pub publishing: bool,
+    /// When the first stated delay of the waiting renewals ends, on the clock of the member.
+    pub renewals_due: Option<Nanos>,
 }
 
 pub struct LogThread {
@@ -179,6 +181,7 @@ impl Process {
             kept_values: BTreeMap::new(),
             leads: false,
             publishing: false,
+            renewals_due: None,
         }
     }
 }

@@ -41,6 +41,7 @@ mod l24_guarded_writes;
 mod l25_lease_states;
 mod l26_lease_comparisons;
 mod l27_timeline;
+mod l28_stated_delays;
 mod l2_bounded_lateness;
 mod l3_vanish_at_once;
 mod l4_no_zombie;
@@ -177,6 +178,7 @@ pub fn check(history: &History) -> Report {
         l25_lease_states::check,
         l26_lease_comparisons::check,
         l27_timeline::check,
+        l28_stated_delays::check,
         h1_never_stale::check,
         h2_bounded_wait::check,
         w1_ordered::check,

@@ -9,6 +9,7 @@ mod links;
 mod network;
 pub(crate) mod pairs;
 mod process;
+mod renewal_delays;
 mod restore;
 mod snapshots;
 mod storage;

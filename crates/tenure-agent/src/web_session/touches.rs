@@ -8,7 +8,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tenure_client::{Client, ClientError, Deadline, LeaseId, Outcome, leases::LEASES_PER_REQUEST_MAX};
+use tenure_client::{
+    Client, ClientError, Deadline, LeaseId, Outcome,
+    leases::{LEASES_PER_REQUEST_MAX, Renewals},
+};
 use tokio::time;
 
 /// Renewals are collected for this part of the idle timeout.
@@ -79,7 +82,7 @@ impl Touches {
         let batch = self.state().start_sending(vec![id], idle);
         let touches = Arc::clone(self);
         tokio::spawn(async move {
-            touches.renew_until_done(&batch).await;
+            touches.renew_until_done(touches.client.renewals(), &batch).await;
             // Near the end of its lifetime, a session stays urgent.
             time::sleep(retry_pause(idle)).await;
             touches.state().urgent.remove(&id);
@@ -107,16 +110,17 @@ impl Touches {
             let touched = state.touched.remove(&idle).unwrap_or_default();
             state.start_sending(Vec::from_iter(touched), idle)
         };
-        self.renew_until_done(&batch).await;
+        self.renew_until_done(self.client.renewals().in_background(idle), &batch).await;
     }
 
-    async fn renew_until_done(&self, batch: &Batch) {
-        while let Err(error) = self.renew(&batch.ids, batch.idle, None).await {
+    async fn renew_until_done(&self, mut renewals: Renewals, batch: &Batch) {
+        while let Err(error) = self.renew_on(renewals, &batch.ids, batch.idle, None).await {
             tracing::debug!(%error, "web sessions were not renewed");
             if !error.is_transient() {
                 break;
             }
             time::sleep(retry_pause(batch.idle)).await;
+            renewals = self.client.renewals();
         }
         self.state().sending.remove(&batch.number);
     }
@@ -153,7 +157,17 @@ impl Touches {
         idle: Duration,
         ttl: Option<Duration>,
     ) -> Result<(), ClientError> {
-        let mut renewals = self.client.renewals().needed_within(idle / BATCHES_PER_IDLE);
+        self.renew_on(self.client.renewals(), ids, idle, ttl).await
+    }
+
+    async fn renew_on(
+        &self,
+        renewals: Renewals,
+        ids: &[LeaseId],
+        idle: Duration,
+        ttl: Option<Duration>,
+    ) -> Result<(), ClientError> {
+        let mut renewals = renewals.needed_within(idle / BATCHES_PER_IDLE);
         for ids in ids.chunks(LEASES_PER_REQUEST_MAX) {
             let mut retries = self.client.endpoints().count();
             let renewed = loop {

@@ -201,7 +201,8 @@ impl Mirror {
     /// Returns when the lease has ended.
     async fn renew(&self, granted: &Granted) {
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
-        let mut renewals = Renewals::new(&granted.holder(&self.client), ttl / RENEWALS_PER_TTL);
+        let mut renewals =
+            Renewals::new(&granted.holder(&self.client), ttl / RENEWALS_PER_TTL).in_background(ttl);
         let mut deadline = granted.deadline;
         loop {
             time::sleep(

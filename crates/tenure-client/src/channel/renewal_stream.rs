@@ -2,13 +2,15 @@
 //!
 //! After an error, the next renewal uses another member. If the current member does not answer within its *hedge delay*, the same renewal
 //! also goes to the other members, and the stream moves to the one that answers first.
+//!
+//! A renewal says how long the server may delay it, so that it shares an fsync with others. Its retries and copies allow no delay.
 
 use std::{fmt::Debug, time::Duration};
 
 use tenure_proto::etcdserverpb::ResponseHeader;
 use tokio::{sync::mpsc, time};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
     CallChannel, Client, Link, cluster_check::ClusterCheck, connection_pool::PooledChannel,
@@ -31,22 +33,27 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 /// If nobody has answered this long after the hedge delay, the endpoints may be proxies that have sent all attempts to a failed member.
 const PAIR_DELAY: Duration = Duration::from_secs(1);
 
-/// The server may delay a renewal, so that it shares a log entry with others: for a tenth of the time since the last answer on its stream,
-/// for 2 % of the TTL, and at most this long. That does not show that a member or the network is slow.
+/// The server delays a renewal for at most this long. That does not show that a member or the network is slow.
 const SERVER_DELAY_MAX: Duration = Duration::from_millis(200);
 
-/// The longest that the server delays a renewal of a lease with this TTL.
+/// The longest that the server delays a renewal of a lease with this TTL. Background renewals allow this delay.
 pub(crate) fn server_delay_max(ttl: Duration) -> Duration {
     (ttl / 50).min(SERVER_DELAY_MAX)
 }
 
+/// A delay for the wire, rounded down.
+pub(crate) fn delay_ms(delay: Duration) -> u32 {
+    u32::try_from(delay.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// Older servers ignore the stated delay. They choose one from the time since the last answer on the stream.
 fn delay_after(idle: Duration) -> Duration {
     (idle / 10).min(SERVER_DELAY_MAX)
 }
 
 /// How long the first member has before the others are asked too.
-fn hedge_delay(needed_within: Duration, idle: Duration) -> Duration {
-    (needed_within / HEDGE_DELAYS_PER_TIMEOUT).clamp(HEDGE_DELAY_MIN, HEDGE_DELAY_MAX) + delay_after(idle)
+fn hedge_delay(needed_within: Duration, server_delay: Duration) -> Duration {
+    (needed_within / HEDGE_DELAYS_PER_TIMEOUT).clamp(HEDGE_DELAY_MIN, HEDGE_DELAY_MAX) + server_delay
 }
 
 /// A request that can be sent on such a stream: a renewal of either lease API, or the confirmation of a strict cache.
@@ -59,6 +66,18 @@ pub(crate) trait Renewal: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Response<Streaming<Self::Answer>>, Status>> + Send;
 
     fn header(answer: &Self::Answer) -> Option<&ResponseHeader>;
+
+    /// How long it allows the server to delay it.
+    fn delay(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn without_delay(self) -> Self {
+        self
+    }
+
+    /// Adds to the metadata of a stream that begins with this request.
+    fn add_metadata(&self, _metadata: &mut MetadataMap) {}
 }
 
 #[derive(Debug)]
@@ -69,6 +88,8 @@ pub(crate) struct RenewalStream<R: Renewal> {
     /// How soon answers are needed, if that is less than the time for which the caller waits.
     pub(crate) needed_within: Duration,
     is_settled: bool,
+    /// The last renewal failed, so the next one is a retry.
+    has_failed: bool,
     answered_at: Moment,
 }
 
@@ -96,6 +117,7 @@ impl<R: Renewal> RenewalStream<R> {
             open: None,
             needed_within: Duration::MAX,
             is_settled: true,
+            has_failed: false,
             answered_at: Moment::now(),
         }
     }
@@ -106,7 +128,9 @@ impl<R: Renewal> RenewalStream<R> {
         renewal: R,
         timeout: Duration,
     ) -> Result<(Moment, R::Answer), ClientError> {
-        let hedge_delay = self.client.hedge_delay(hedge_delay(timeout.min(self.needed_within), self.idle()));
+        let mut renewal = if self.has_failed { renewal.without_delay() } else { renewal };
+        let server_delay = self.server_delay_max(&renewal);
+        let hedge_delay = self.client.hedge_delay(hedge_delay(timeout.min(self.needed_within), server_delay));
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
         // If its login is known to be invalid, the refusal would only cost time.
         let mut open = self.open.take().filter(|open| !open.link.has_refused_token());
@@ -116,7 +140,7 @@ impl<R: Renewal> RenewalStream<R> {
         let copy = {
             let client = self.client.clone();
             let cluster = self.cluster.clone();
-            let renewal = renewal.clone();
+            let renewal = renewal.clone().without_delay();
             move |link| ask_other(client.clone(), cluster.clone(), link, renewal.clone())
         };
         let unanswered = Unanswered::new(&self.client, first.as_ref());
@@ -134,6 +158,7 @@ impl<R: Renewal> RenewalStream<R> {
                 if let Some(link) = asked.take() {
                     self.client.give_up(&link);
                 }
+                renewal = renewal.without_delay();
                 time::sleep(pause).await;
                 pause = (pause * 2).min(hedge_delay);
             }
@@ -149,6 +174,7 @@ impl<R: Renewal> RenewalStream<R> {
         let answered = answered.and_then(|answered| answered.checked(&mut self.cluster));
         let may_be_copied = began.until(Moment::now()) >= hedge_delay;
         self.is_settled = answered.is_ok() && !may_be_copied;
+        self.has_failed = answered.is_err();
         if let (Err(_), Some(link)) = (&answered, &asked) {
             self.client.give_up(link);
         }
@@ -159,8 +185,8 @@ impl<R: Renewal> RenewalStream<R> {
     }
 
     /// The longest that the server would delay a renewal that is sent now.
-    pub(crate) fn server_delay_max(&self) -> Duration {
-        delay_after(self.idle())
+    pub(crate) fn server_delay_max(&self, renewal: &R) -> Duration {
+        renewal.delay().max(delay_after(self.idle()))
     }
 
     /// The time since the last answer on the open stream.
@@ -275,9 +301,10 @@ impl<R: Renewal> Open<R> {
         // Queue the first request before opening the stream, because a server may send its headers only with the first response. A capacity
         // of one is enough, because only one renewal is in flight.
         let (requests, queue) = mpsc::channel(1);
-        requests.try_send(renewal).expect("the queue is new and has one place");
         let mut request = Request::new(ReceiverStream::new(queue));
         require_leader(&mut request);
+        renewal.add_metadata(request.metadata_mut());
+        requests.try_send(renewal).expect("the queue is new and has one place");
         let opened = R::stream(channel, request).await;
         let response = opened.map_err(|status| link.error(&status, Outcome::NothingChanged))?;
         link.answered();
@@ -320,7 +347,7 @@ mod tests {
         for ttl in [100, 1000, 10_000, 600_000].map(Duration::from_millis) {
             // Web sessions need their answers within a tenth of the TTL, other leases within a third.
             for needed_within in [ttl / 10, ttl / 3] {
-                let left = hedge_delay(needed_within, ttl / 3) - server_delay_max(ttl);
+                let left = hedge_delay(needed_within, delay_after(ttl / 3)) - server_delay_max(ttl);
                 assert!(left >= hedge_delay(needed_within, Duration::ZERO), "{ttl:?}");
             }
         }

@@ -2,17 +2,18 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use tenure_proto::{
-    etcdserverpb::{self as pb, ResponseHeader},
-    leases::KeepAliveRequest,
-};
+use tenure_proto::{etcdserverpb::ResponseHeader, leases::KeepAliveRequest};
 
 use super::{adaptation::Adaptation, loss::Loss};
 use crate::{
-    channel::{Client, cluster_check::ClusterCheck, renewal_stream::RenewalStream},
+    channel::{
+        Client,
+        cluster_check::ClusterCheck,
+        renewal_stream::{Renewal, RenewalStream, delay_ms, server_delay_max},
+    },
     clock::Moment,
     error::ClientError,
-    lease::{LeaseId, Renewed, answered},
+    lease::{EtcdRenewal, LeaseId, Renewed, answered},
     leases::{State, check_permitted, ttl_ms},
 };
 
@@ -32,7 +33,7 @@ pub(super) struct RenewalParams {
 }
 
 pub(super) enum Api {
-    Etcd(RenewalStream<pb::LeaseKeepAliveRequest>),
+    Etcd { stream: RenewalStream<EtcdRenewal>, ttl: Duration },
     Tenure(TenureApi),
 }
 
@@ -41,7 +42,7 @@ impl Api {
         let RenewalParams { client, ttl, .. } = params;
         let cluster = ClusterCheck::of(&params.header);
         if !params.uses_tenure_api {
-            return Api::Etcd(RenewalStream::new(client, cluster));
+            return Api::Etcd { stream: RenewalStream::new(client, cluster), ttl: *ttl };
         }
         Api::Tenure(TenureApi {
             stream: RenewalStream::new(client, cluster),
@@ -54,17 +55,18 @@ impl Api {
         })
     }
 
-    /// Sends a renewal and waits for the answer, which may be that the lease is lost.
+    /// Sends a renewal and waits for the answer, which may be that the lease is lost. The server may hold it back for `delay`.
     pub(super) async fn renew(
         &mut self,
         id: LeaseId,
+        delay: Duration,
         timeout: Duration,
     ) -> Result<Result<Renewed, Loss>, ClientError> {
-        let stream = match self {
-            Api::Etcd(stream) => stream,
-            Api::Tenure(tenure) => return tenure.renew(id, timeout).await,
+        let (stream, ttl) = match self {
+            Api::Etcd { stream, ttl } => (stream, *ttl),
+            Api::Tenure(tenure) => return tenure.renew(id, delay, timeout).await,
         };
-        let request = pb::LeaseKeepAliveRequest { id: id.0 };
+        let request = EtcdRenewal { id, first_delay: delay, later_delay: server_delay_max(ttl) };
         let (sent_at, answer) = stream.ask(request, timeout).await?;
         if answer.id != id.0 {
             stream.leave();
@@ -75,7 +77,8 @@ impl Api {
         }
         // Tenure also answers a refused renewal like this, unless it is the first one of its stream.
         stream.close();
-        match stream.ask(request, timeout.saturating_sub(sent_at.until(Moment::now()))).await {
+        match stream.ask(request.without_delay(), timeout.saturating_sub(sent_at.until(Moment::now()))).await
+        {
             Err(error) if error.is_permission_denied() => Err(error),
             _ => Ok(Err(Loss::Gone { id })),
         }
@@ -83,14 +86,14 @@ impl Api {
 
     pub(super) fn can_fail_over(&self) -> bool {
         match self {
-            Api::Etcd(stream) => stream.can_fail_over(),
+            Api::Etcd { stream, .. } => stream.can_fail_over(),
             Api::Tenure(tenure) => tenure.stream.can_fail_over(),
         }
     }
 
     pub(super) fn is_cluster_replaced(&self) -> bool {
         match self {
-            Api::Etcd(stream) => stream.is_cluster_replaced(),
+            Api::Etcd { stream, .. } => stream.is_cluster_replaced(),
             Api::Tenure(tenure) => tenure.stream.is_cluster_replaced(),
         }
     }
@@ -113,7 +116,12 @@ pub(super) struct TenureApi {
 }
 
 impl TenureApi {
-    async fn renew(&mut self, id: LeaseId, timeout: Duration) -> Result<Result<Renewed, Loss>, ClientError> {
+    async fn renew(
+        &mut self,
+        id: LeaseId,
+        delay: Duration,
+        timeout: Duration,
+    ) -> Result<Result<Renewed, Loss>, ClientError> {
         if let Some(adaptation) = &mut self.adaptation {
             adaptation.attempt();
         }
@@ -125,7 +133,7 @@ impl TenureApi {
             ttl_ms,
             secret: self.secret.clone(),
             expected_ttl_ms,
-            max_delay_ms: None,
+            max_delay_ms: Some(delay_ms(delay)),
         };
         let answered = self.stream.ask(request, timeout).await;
         self.has_pending_ttl_change |= ttl_ms != 0 && !self.stream.is_settled();

@@ -79,7 +79,7 @@ async fn renew(
 ) -> Result<Renewed, ClientError> {
     loop {
         if is_healthy() {
-            match api.renew(params.id, timeout).await {
+            match api.renew(params.id, Duration::ZERO, timeout).await {
                 Ok(Ok(renewed)) => return Ok(renewed),
                 Ok(Err(Loss::Gone { id })) => return Err(ClientError::LeaseNotFound { id }),
                 Err(error @ ClientError::OtherCluster { .. }) if api.is_cluster_replaced() => {

@@ -30,7 +30,7 @@ use super::{
     loss::Loss,
 };
 use crate::{
-    channel::Client,
+    channel::{Client, renewal_stream::server_delay_max},
     clock::{Deadline, Moment},
     error::ClientError,
     lease::{Grant, LeaseId, Renewed},
@@ -372,12 +372,16 @@ impl Renewer {
         let mut retry_pause = RETRY_PAUSE_MIN;
         let mut is_last = false;
         loop {
+            let mut is_claim_in_doubt = false;
             tokio::select! {
                 is_in_time = self.sleep(pause.min(self.pause_max)) => if !is_in_time {
                     return self.unanswered();
                 },
                 () = self.last.notified() => is_last = true,
-                () = &mut claim => claim = claim_watch::none(),
+                () = &mut claim => {
+                    claim = claim_watch::none();
+                    is_claim_in_doubt = true;
+                }
             }
             // Limit each attempt, so that a member that hangs leaves time for the next attempt.
             let usual = (remaining / RENEWALS_PER_TTL).max(TICK);
@@ -387,7 +391,10 @@ impl Renewer {
                 pause = (remaining / RETRY_PAUSES_PER_TTL).max(TICK);
                 continue;
             }
-            match self.api.renew(self.id, timeout).await {
+            let is_at_risk = self.deadline.remaining() <= remaining / RISK_PARTS;
+            let is_urgent = is_last || is_claim_in_doubt || is_at_risk || self.last_error.is_some();
+            let delay = if is_urgent { Duration::ZERO } else { server_delay_max(remaining) };
+            match self.api.renew(self.id, delay, timeout).await {
                 Ok(Ok(renewed)) => {
                     remaining = renewed.remaining;
                     retry_pause = RETRY_PAUSE_MIN;
@@ -525,7 +532,10 @@ mod tests {
         let id = LeaseId(7);
         let client = Client::new(["127.0.0.1:1"], crate::Options::default()).expect("a well formed endpoint");
         let renewer = Renewer {
-            api: Api::Etcd(RenewalStream::new(&client, ClusterCheck::default())),
+            api: Api::Etcd {
+                stream: RenewalStream::new(&client, ClusterCheck::default()),
+                ttl: Duration::ZERO,
+            },
             id,
             pause_max: Duration::MAX,
             deadline: Deadline::new(Moment::now(), Duration::from_millis(50)),

@@ -51,6 +51,17 @@ async fn a_late_renewal_goes_to_all_other_members_and_the_client_stays_with_the_
 }
 
 #[tokio::test]
+async fn the_copy_of_a_background_renewal_allows_no_delay() {
+    let members = members::<2>();
+    let mut renewals = connected(&members, None).await.renewals().in_background(Duration::from_secs(5));
+    members[0].script().table.renewal_delay = FOREVER;
+    within(renewals.renew(IDS, None)).await.expect("renewed");
+    until(|| !members[0].script().table.renewals.is_empty()).await;
+    let delays = members.each_ref().map(|member| member.script().table.renewals[0].max_delay_ms);
+    assert_eq!(delays, [Some(100), Some(0)]);
+}
+
+#[tokio::test]
 async fn a_late_renewal_goes_to_the_only_endpoint_again() {
     let members = members::<1>();
     let mut renewals = connected(&members, None).await.renewals();

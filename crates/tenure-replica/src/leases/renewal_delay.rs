@@ -10,14 +10,14 @@ use crate::input::Pace;
 pub(crate) const BATCH_INTERVAL: Nanos = Nanos::from_millis(2);
 /// The interval between steps for clients that continue to send.
 const BATCH_INTERVAL_FLOWING: Nanos = Nanos::from_millis(10);
-/// The longest that a periodic renewal waits. Clients rely on this limit and on the next two.
+/// The longest that a renewal waits. Clients rely on this limit and on the next two.
 const WAIT_MAX: Nanos = Nanos::from_millis(200);
 /// A renewal waits for at most its TTL divided by this.
 const TTL_PARTS: u64 = 50;
 /// A periodic renewal waits for at most the idle time of its stream divided by this. So a client that renews leases one by one is never
 /// much slower than its network.
 const IDLE_PARTS: u64 = 10;
-/// A periodic renewal waits for at most the election timeout divided by this. A longer wait could look like a stalled leader.
+/// A renewal waits for at most the election timeout divided by this. A longer wait could look like a stalled leader.
 const ELECTION_PARTS: u64 = 5;
 /// A renewal is periodic only if the time since the last one exceeds the TTL divided by this.
 const PERIOD_PARTS: u64 = 10;
@@ -25,6 +25,10 @@ const PERIOD_PARTS: u64 = 10;
 const LEAD_PARTS: u64 = 20;
 /// A request with more leases is worth an entry of its own, and its leases are not looked up here.
 const LOOKUPS_MAX: usize = 256;
+/// The same if the client has stated a delay. Then the lookups are likely to save an fsync.
+const STATED_LOOKUPS_MAX: usize = 4096;
+/// A renewal waits for a turn for at most its stated delay divided by this. Only the turn finds out whether its leases can wait.
+const DOZE_PARTS: u64 = 3;
 /// The longest that a renewal waits for a turn.
 pub(crate) const DOZE_MAX: Nanos = Nanos::from_millis(15);
 
@@ -54,6 +58,7 @@ impl Pace {
     /// How long a renewal may wait for a turn while others are waiting, so that it need not wake the main loop.
     pub fn doze_max(self) -> Nanos {
         match self {
+            Pace::Stated { delay_max } => Nanos(delay_max.0 / DOZE_PARTS).min(DOZE_MAX),
             Pace::Blocked => Nanos::ZERO,
             Pace::Unknown => BATCH_INTERVAL,
             Pace::Flowing => BATCH_INTERVAL_FLOWING,
@@ -77,6 +82,7 @@ impl Delay {
     /// The delay of a client's request.
     pub(crate) fn of(pace: Pace, ids: &[LeaseId], view: &View<'_>) -> Delay {
         let interval = match pace {
+            Pace::Stated { delay_max } => return Delay::stated(delay_max, ids, view),
             Pace::Blocked => return Delay::NONE,
             Pace::Flowing => BATCH_INTERVAL_FLOWING,
             Pace::Unknown | Pace::Periodic { .. } => BATCH_INTERVAL,
@@ -90,16 +96,34 @@ impl Delay {
             // The client opens a stream for each renewal, and waits for each response.
             Pace::Unknown if is_repeated && ids.len() == 1 => Delay::NONE,
             Pace::Periodic { idle } if are_due && wait_max > BATCH_INTERVAL => {
-                let limit = Nanos((idle.0 / IDLE_PARTS).min(view.election_timeout.0 / ELECTION_PARTS));
-                let wait = wait_max.min(limit);
-                Delay::periodic(wait, view.last_turn.max(view.now.saturating_sub(pace.doze_max())), view)
+                Delay::periodic(wait_max.min(Nanos(idle.0 / IDLE_PARTS)), pace, view)
             }
             _ => Delay::after_step(interval.min(wait_max)),
         }
     }
 
-    /// `arrived` is the earliest time at which the renewal may have arrived.
-    fn periodic(wait: Nanos, arrived: Nanos, view: &View<'_>) -> Delay {
+    fn stated(delay_max: Nanos, ids: &[LeaseId], view: &View<'_>) -> Delay {
+        if delay_max.is_zero() || ids.len() > STATED_LOOKUPS_MAX {
+            return Delay::NONE;
+        }
+        let mut wait = delay_max.min(WAIT_MAX);
+        for id in ids {
+            match Timing::of(*id, view) {
+                // A child without a TTL cannot be renewed too late.
+                Some(lease) if lease.ttl.is_zero() => {}
+                Some(lease) if !lease.is_late() => wait = wait.min(lease.wait_max()),
+                // If the lease is missing, its holder must stop, or this member has not applied its grant yet.
+                _ => return Delay::NONE,
+            }
+        }
+        Delay::periodic(wait, Pace::Stated { delay_max }, view)
+    }
+
+    /// The delay of a renewal that nobody waits for.
+    fn periodic(wait: Nanos, pace: Pace, view: &View<'_>) -> Delay {
+        let wait = wait.min(Nanos(view.election_timeout.0 / ELECTION_PARTS));
+        // The earliest time at which the renewal may have arrived.
+        let arrived = view.last_turn.max(view.now.saturating_sub(pace.doze_max()));
         let others_renew = view.now <= view.last_step + wait.saturating_mul(2);
         if !others_renew {
             return Delay::NONE;
@@ -155,18 +179,37 @@ impl Leases {
     fn look_up(ids: &[LeaseId], view: &View<'_>) -> Leases {
         let mut leases = Leases { wait_max: WAIT_MAX, are_due: true, is_repeated: false, is_late: false };
         for id in ids {
-            let Some(lease) = view.state.lease_timing(view.state.resolve_renewal(*id)) else {
+            let Some(lease) = Timing::of(*id, view) else {
                 leases.are_due = false;
                 continue;
             };
-            let ttl = lease.terms.ttl;
-            let left = lease.base.saturating_sub(view.lease_clock);
-            let passed = ttl.saturating_sub(left);
-            leases.wait_max = leases.wait_max.min(Nanos(ttl.0 / TTL_PARTS));
-            leases.are_due &= passed.0 > ttl.0 / PERIOD_PARTS;
+            let passed = lease.ttl.saturating_sub(lease.left);
+            leases.wait_max = leases.wait_max.min(lease.wait_max());
+            leases.are_due &= passed.0 > lease.ttl.0 / PERIOD_PARTS;
             leases.is_repeated |= passed <= BATCH_INTERVAL;
-            leases.is_late |= left.0 <= ttl.0 / 2;
+            leases.is_late |= lease.is_late();
         }
         leases
+    }
+}
+
+/// The TTL of one lease, and how much of it is left.
+struct Timing {
+    ttl: Nanos,
+    left: Nanos,
+}
+
+impl Timing {
+    fn of(id: LeaseId, view: &View<'_>) -> Option<Timing> {
+        let lease = view.state.lease_timing(view.state.resolve_renewal(id))?;
+        Some(Timing { ttl: lease.terms.ttl, left: lease.base.saturating_sub(view.lease_clock) })
+    }
+
+    fn wait_max(&self) -> Nanos {
+        Nanos(self.ttl.0 / TTL_PARTS)
+    }
+
+    fn is_late(&self) -> bool {
+        self.left.0 <= self.ttl.0 / 2
     }
 }

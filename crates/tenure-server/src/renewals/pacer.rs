@@ -2,13 +2,14 @@
 //! continuously.
 //!
 //! The replica delays renewals, so that many share one log entry. It uses the pace to choose a delay that does not slow the client
-//! down.
+//! down. If the client states a delay, nothing is detected.
 
 use tenure_replica::input::Pace;
 use tenure_state::ids::Nanos;
 
 use super::idleness::Idleness;
 use super::renewers::RenewedBy;
+use super::stream_delays::StreamDelays;
 use crate::clock::Monotonic;
 
 /// A renewal that arrives this soon after a response was probably sent because of it.
@@ -21,6 +22,8 @@ const PERIODIC_AFTER: Nanos = Nanos::from_millis(30);
 const BURST_MAX: usize = 8;
 /// A stream counts as flowing until this many responses in a row had no other request waiting behind them.
 const FLOWS_FOR: u8 = 8;
+/// How many batches of a stream are processed at the same time. They share log entries, so this makes renewals cheaper.
+pub(crate) const UNANSWERED_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Pacer {
@@ -34,17 +37,35 @@ pub(crate) struct Pacer {
     burst: Option<Pace>,
     /// Until the first response, the pace is that of the client.
     client: Option<Idleness>,
+    delays: Option<StreamDelays>,
 }
 
 impl Pacer {
     pub(crate) fn new(client: Option<Idleness>) -> Pacer {
         let clock = client.as_ref().map_or_else(Monotonic::start, Idleness::clock);
-        Pacer { clock, unanswered: 0, answered_at: None, flows: 0, burst: None, client }
+        Pacer { clock, unanswered: 0, answered_at: None, flows: 0, burst: None, client, delays: None }
     }
 
-    /// The pace of a new batch of requests.
-    pub(crate) fn batch(&mut self, request_count: usize, renewed_by: RenewedBy) -> Pace {
-        self.batch_of_client_at(self.clock.now(), request_count, renewed_by)
+    pub(crate) fn with_delays(delays: StreamDelays) -> Pacer {
+        Pacer { delays: Some(delays), ..Pacer::new(None) }
+    }
+
+    /// The pace of a new batch of requests. `stated` is the delay in the request itself.
+    pub(crate) fn batch(
+        &mut self,
+        request_count: usize,
+        renewed_by: RenewedBy,
+        stated: Option<Nanos>,
+    ) -> Pace {
+        let of_stream = self.delays.as_mut().map(StreamDelays::advance);
+        let Some(delay_max) = stated.or(of_stream) else {
+            return self.batch_of_client_at(self.clock.now(), request_count, renewed_by);
+        };
+        // This renewal says nothing about other clients at the same address.
+        self.client = None;
+        // A full stream would not notice an urgent request.
+        let is_full = self.unanswered + 1 >= UNANSWERED_MAX;
+        self.begin(if is_full { Pace::AT_ONCE } else { Pace::Stated { delay_max } })
     }
 
     fn batch_of_client_at(&mut self, now: Nanos, request_count: usize, renewed_by: RenewedBy) -> Pace {
@@ -80,7 +101,7 @@ impl Pacer {
 
     /// Whether the last batch may wait long. The next one must not wait behind it, because it could be urgent.
     pub(crate) fn is_in_burst(&self) -> bool {
-        self.burst.is_some()
+        self.burst.is_some() || (self.delays.is_some() && self.unanswered < UNANSWERED_MAX)
     }
 
     /// A batch has its response. `has_more`: there are requests that are in no batch yet.

@@ -145,6 +145,7 @@ impl World {
         }
         let count = process.inbox.len().min(TURN_INPUTS_MAX);
         let inputs: Vec<Input> = process.inbox.drain(..count).collect();
+        let stated_delay = renewal_delays::shortest(&inputs);
         process.turn_count += 1;
         let effects = process.replica.step(member.clock.at(h), inputs);
         if process.turn_count.is_multiple_of(512) {
@@ -161,6 +162,7 @@ impl World {
         process.busy_until = h + busy;
         let more = !process.inbox.is_empty();
         self.journal.proposed(h, id, &effects, &mut self.history);
+        self.check_renewal_delays(id, stated_delay, &effects);
         self.notice_leadership(id);
         if held {
             self.member(id).pause(h, h + busy);

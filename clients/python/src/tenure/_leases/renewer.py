@@ -15,6 +15,7 @@ from .._runtime import clock
 from .._runtime.log import log
 from .._wire import leases as wire
 from ..errors import Cause, Loss, TenureError, Unavailable
+from .hold import State
 from .lease import LIFETIME_OVER, UNANSWERED, Lease, RenewalParams
 
 _K = TypeVar("_K")
@@ -27,6 +28,7 @@ INTERVAL_MIN = 0.01
 # With these, the loops over all leases run in C.
 _ID, _PARAMS, _PARENT = attrgetter("id"), attrgetter("params"), attrgetter("parent")
 _OWN_TTL, _GRANTED_TTL = attrgetter("own_ttl"), attrgetter("granted_ttl")
+_DEADLINE = attrgetter("deadline")
 _NOT_PERMITTED = Loss(Cause.REFUSED, "the user lacks the permission to renew it")
 
 
@@ -84,8 +86,9 @@ class Renewer:
         began, params, has_failed = clock.now(), leases[0].params, False
         while leases := self._living(leases):
             ttl = min([min(map(_OWN_TTL, leases)), *(parent.ttl for parent in set(map(_PARENT, leases)) if parent)])
+            may_wait = not has_failed and min(leases, key=_DEADLINE).state() is State.HELD
             try:
-                renewed, leases = await self._ask(leases, params, ttl, min(ttl / 2, 10))
+                renewed, leases = await self._ask(leases, params, ttl, min(ttl / 2, 10), may_wait=may_wait)
                 for (sent_at, remaining), group in renewed.items():
                     self._schedule(group, sent_at, remaining)
                     if params.ttl_ms:
@@ -126,7 +129,7 @@ class Renewer:
             log(logging.WARNING, "lost %s: %s", _names(unwanted), unwanted[0].ended)
 
     async def _ask(
-        self, leases: list[Lease], params: RenewalParams, ttl: float, limit: float
+        self, leases: list[Lease], params: RenewalParams, ttl: float, limit: float, *, may_wait: bool = False
     ) -> tuple[dict[tuple[float, float], list[Lease]], list[Lease]]:
         """Moves the deadlines. Returns the renewed leases by the start and length of their time, and the refused ones."""
         by_ttl = {params.ttl_ms / 1000: leases} if params.ttl_ms else _grouped(leases, _GRANTED_TTL)
@@ -134,7 +137,7 @@ class Renewer:
         request = wire.KeepAliveRequest(
             ids=list(map(_ID, leases)), ttl_ms=params.ttl_ms, secret=params.secret, expected_ttl_ms=expected_ms
         )
-        sent_at, response = await self.streams.ask(request, params.cluster_id, ttl, limit)
+        sent_at, response = await self.streams.ask(request, params.cluster_id, ttl, limit, may_wait=may_wait)
         exceptions = {lease.id: lease for lease in response.exceptions}
         renewed, refused = self._sort_out(by_ttl, exceptions, set(response.refused)) if exceptions else (by_ttl, [])
         for remaining, group in renewed.items():

@@ -59,18 +59,28 @@ class RenewalStreams(Generic[A]):
         self._kind: type[A] = kind
         self._streams: defaultdict[Member, list[_RenewalStream[A]]] = defaultdict(list)
 
-    async def ask(self, request: Message, cluster_id: int, ttl: float, limit: float) -> tuple[float, A]:
-        """Returns when the answered request was sent, and the answer. With a `cluster_id` of 0, any cluster counts."""
+    async def ask(
+        self, request: Message, cluster_id: int, ttl: float, limit: float, *, may_wait: bool = False
+    ) -> tuple[float, A]:
+        """Returns when the answered request was sent, and the answer. With a `cluster_id` of 0, any cluster counts.
+
+        With `may_wait`, the server may delay the first attempt of a renewal, so that it shares an fsync with others.
+        """
+        delays_ms = iter([int(server_delay(ttl) * 1000)] if may_wait else [])
         used: set[_RenewalStream[A]] = set()
 
         async def attempt(member: Member) -> tuple[float, A]:
+            delay_ms = next(delays_ms, 0)
             used.add(renewal_stream := await self._unused_stream(member, used))
+            if isinstance(request, wire.KeepAliveRequest):
+                request.max_delay_ms = delay_ms
             sent_at = now()
             response = await renewal_stream.ask(request)
             self._prefer(member, renewal_stream)
             check_cluster(member, response.header.cluster_id, cluster_id or response.header.cluster_id)
             return sent_at, response
 
+        # Older servers ignore the stated delay.
         hedge_delay = min(max(ttl / 18, 0.01), 1) + server_delay(ttl)
         try:
             return await self._cluster.hedge(attempt, hedge_delay, limit, HEDGE_DELAY)

@@ -5,7 +5,9 @@ timeout. One renewal serves many touches, unless a session is about to expire.
 import asyncio
 
 from .._core import Core
+from .._leases.renewer import BATCH_MAX
 from .._runtime.clock import deadline, now
+from .._wire import leases as wire
 from ..errors import TenureError, Unavailable
 
 # Touches are collected for this part of the idle timeout.
@@ -14,8 +16,6 @@ _COLLECTED_PART = 0.1
 _URGENT_PART = 0.2
 # Below this size, it is not worth looking for sessions that have ended.
 _KNOWN_MIN = 1000
-# How many renewals wait for an answer at a time.
-_CONCURRENT_MAX = 500
 
 
 class Touches:
@@ -50,22 +50,34 @@ class Touches:
 
     async def _renew_later(self, idle: float) -> None:
         await asyncio.sleep(idle * _COLLECTED_PART)
-        leases, end = list(self._touched.pop(idle)), now() + idle
-        for at in range(0, len(leases), _CONCURRENT_MAX):
-            await asyncio.gather(*(self._insist(lease, idle, end) for lease in leases[at : at + _CONCURRENT_MAX]))
+        leases, end = sorted(self._touched.pop(idle)), now() + idle
+        for at in range(0, len(leases), BATCH_MAX):
+            for lease in await self._insist(leases[at : at + BATCH_MAX], idle, end):
+                # The next touch renews at once, and so its caller sees the error.
+                self._known.pop(lease, None)
         pending = self._core.pending_touches
         for lease in leases:
             pending[lease] -= 1
             if not pending[lease]:
                 del pending[lease]
 
-    async def _insist(self, lease: int, idle: float, end: float) -> None:
+    async def _insist(self, leases: list[int], idle: float, end: float) -> set[int]:
+        """Renews the leases in one message, with retries until `end`. Returns those that were not renewed."""
+        request = wire.KeepAliveRequest(ids=leases)
+        streams, timeout = self._core.leases.renewer.streams, self._core.cluster.timeout
+        may_wait = True
         while now() < end:
             try:
-                return await self.renew(lease, idle)
+                # The request timeout must leave time for the server's delay, and for asking other members.
+                sent_at, response = await streams.ask(request, 0, min(idle, timeout), timeout, may_wait=may_wait)
             except Unavailable:
+                may_wait = False
                 await asyncio.sleep(min(idle / 50, 1))
             except TenureError:
                 break
-        # The next touch renews at once, and so its caller sees the error.
-        self._known.pop(lease, None)
+            else:
+                failed = {lease.id for lease in response.exceptions if lease.state == wire.STATE_UNSPECIFIED}
+                for lease in set(leases) - failed:
+                    self.know(lease, deadline(sent_at, idle))
+                return failed
+        return set(leases)

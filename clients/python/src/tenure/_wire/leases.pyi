@@ -236,16 +236,18 @@ class Refusal(_message.Message):
     def __init__(self, code: _Optional[int] = ..., message: _Optional[str] = ..., held_by: _Optional[_Union[Lease, _Mapping]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class KeepAliveRequest(_message.Message):
-    __slots__ = ("ids", "ttl_ms", "secret", "expected_ttl_ms")
+    __slots__ = ("ids", "ttl_ms", "secret", "expected_ttl_ms", "max_delay_ms")
     IDS_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     SECRET_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    MAX_DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     ttl_ms: int
     secret: str
     expected_ttl_ms: int
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., ttl_ms: _Optional[int] = ..., secret: _Optional[str] = ..., expected_ttl_ms: _Optional[int] = ...) -> None: ...
+    max_delay_ms: int
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., ttl_ms: _Optional[int] = ..., secret: _Optional[str] = ..., expected_ttl_ms: _Optional[int] = ..., max_delay_ms: _Optional[int] = ...) -> None: ...
 
 class KeepAliveResponse(_message.Message):
     __slots__ = ("header", "exceptions", "refused")

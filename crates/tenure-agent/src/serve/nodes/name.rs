@@ -141,9 +141,15 @@ impl Nodes {
         if !self.like_consul || grant.ttl() <= 3 * RENEW_EVERY {
             return pending().await;
         }
+        let renew = async || match grant.details() {
+            Some(_) => {
+                self.client.renewals().in_background(grant.ttl()).renew(&[grant.id()], None).await.map(drop)
+            }
+            None => self.client.keep_alive_once(grant.id()).await.map(drop),
+        };
         loop {
             // The usual renewals notice if the lease is lost.
-            let _ = tokio::join!(sleep(RENEW_EVERY), self.client.keep_alive_once(grant.id()));
+            let _ = tokio::join!(sleep(RENEW_EVERY), renew());
         }
     }
 }

@@ -12,6 +12,7 @@ use tenure_state::key::KeyRange;
 use super::hand::{Cluster, ELECTION, ms, put};
 
 const LEASES: i64 = 900;
+const PERIODIC: Pace = Pace::Periodic { idle: Nanos::from_secs(3) };
 
 /// What it costs to renew each lease once, one every 3 ms, through all members in turn.
 struct Round {
@@ -20,7 +21,7 @@ struct Round {
 }
 
 /// `alter` sees each message between members.
-fn round(mut cluster: Cluster, alter: impl Fn(&mut Message)) -> Round {
+fn round(mut cluster: Cluster, pace: Pace, alter: impl Fn(&mut Message)) -> Round {
     let leader = cluster.leader();
     for lease in 1..=LEASES {
         cluster.grant(leader, lease, Nanos::from_secs(15));
@@ -30,7 +31,7 @@ fn round(mut cluster: Cluster, alter: impl Fn(&mut Message)) -> Round {
     for tick in 0..3 * LEASES + 300 {
         let lease = tick / 3 + 1;
         if tick % 3 == 0 && lease <= LEASES {
-            let (ids, pace) = (vec![LeaseId(lease)], Pace::Periodic { idle: Nanos::from_secs(3) });
+            let ids = vec![LeaseId(lease)];
             let via = members[lease as usize % members.len()];
             let ticket =
                 cluster.ask(via, |ticket| Input::Renew { ticket, ids, pace, only_exceptions: false });
@@ -54,7 +55,7 @@ fn round(mut cluster: Cluster, alter: impl Fn(&mut Message)) -> Round {
 
 #[test]
 fn renewals_of_all_members_share_five_entries_a_second() {
-    let Round { steps, waited_max } = round(Cluster::of(3), |_| {});
+    let Round { steps, waited_max } = round(Cluster::of(3), PERIODIC, |_| {});
     assert!(steps <= 18, "{steps} steps in three seconds");
     // Up to five messages add to the delay, and this test sees responses a millisecond late.
     assert!(waited_max <= ms(207), "{waited_max}");
@@ -62,7 +63,7 @@ fn renewals_of_all_members_share_five_entries_a_second() {
 
 #[test]
 fn a_leader_that_ignores_the_wait_of_followers_still_gets_few_messages() {
-    let Round { steps, waited_max } = round(Cluster::of(3), |message| {
+    let Round { steps, waited_max } = round(Cluster::of(3), PERIODIC, |message| {
         if let Message::Renew { wait, .. } = message {
             *wait = None;
         }
@@ -73,8 +74,19 @@ fn a_leader_that_ignores_the_wait_of_followers_still_gets_few_messages() {
 
 #[test]
 fn waiting_renewals_are_no_stall_with_a_short_election_timeout() {
-    let cluster = Cluster::with(3, |config| (config.election_timeout, config.heartbeat) = (ms(150), ms(15)));
-    assert!(round(cluster, |_| {}).waited_max <= ms(37));
+    for pace in [PERIODIC, Pace::Stated { delay_max: ms(200) }] {
+        let cluster =
+            Cluster::with(3, |config| (config.election_timeout, config.heartbeat) = (ms(150), ms(15)));
+        assert!(round(cluster, pace, |_| {}).waited_max <= ms(37));
+    }
+}
+
+#[test]
+fn a_stated_delay_covers_the_waits_at_the_follower_and_at_the_leader() {
+    let Round { steps, waited_max } = round(Cluster::of(3), Pace::Stated { delay_max: ms(100) }, |_| {});
+    let guessed = round(Cluster::of(3), Pace::Periodic { idle: ms(1000) }, |_| {}).steps;
+    assert!(steps <= guessed, "{steps} steps, but {guessed} if the server guesses the same delay");
+    assert!(waited_max <= ms(107), "{waited_max}");
 }
 
 #[test]

@@ -77,9 +77,14 @@ fn busy(ttl: Nanos, age: Nanos) -> Member {
 
 /// For how many milliseconds renewals of lease 1 wait.
 fn waited_ms(member: &mut Member, paces: &[Pace]) -> u64 {
-    let (tickets, sent) = (send(member, paces), member.now);
+    let tickets = send(member, paces);
+    answered_after_ms(member, &tickets)
+}
+
+fn answered_after_ms(member: &mut Member, tickets: &[Ticket]) -> u64 {
+    let sent = member.now;
     member.sync();
-    while !all_answered(member, &tickets) {
+    while !all_answered(member, tickets) {
         member.run(ms(1));
     }
     (member.now - sent).as_millis()
@@ -90,6 +95,51 @@ fn a_renewal_waits_as_long_as_its_pace_allows() {
     let waited = |pace| waited_ms(&mut busy(ms(10_000), ms(3000)), &[pace]);
     assert_eq!([Pace::Blocked, Pace::Unknown, Pace::Flowing, PERIODIC].map(waited), [0, 2, 10, 200]);
     assert_eq!(waited(Pace::Periodic { idle: ms(500) }), 50);
+}
+
+const fn stated(delay_ms: u64) -> Pace {
+    Pace::Stated { delay_max: ms(delay_ms) }
+}
+
+#[test]
+fn a_renewal_waits_as_long_as_its_client_says_even_right_after_the_grant() {
+    let waited = |delay_ms| waited_ms(&mut busy(ms(60_000), ms(1)), &[stated(delay_ms)]);
+    assert_eq!([0, 1, 70, 200, u32::MAX.into()].map(waited), [0, 1, 70, 200, 200]);
+    assert_eq!(waited_ms(&mut busy(ms(60_000), ms(1)), &[stated(200), stated(0)]), 0);
+}
+
+#[test]
+fn a_stated_delay_endangers_no_lease() {
+    let waited = |(ttl_ms, age_ms)| waited_ms(&mut busy(ms(ttl_ms), ms(age_ms)), &[stated(9000)]);
+    assert_eq!([(50, 10), (1000, 490), (1000, 510), (1000, 2000)].map(waited), [1, 20, 0, 0]);
+}
+
+#[test]
+fn the_shortest_lease_of_a_large_request_limits_its_stated_delay() {
+    for (count, wanted_ms) in [(4095, 20), (4096, 0)] {
+        let mut member = busy(ms(60_000), ms(1));
+        member.grant(3, ms(1000));
+        // The delay counts from the last turn.
+        member.turn(Vec::new());
+        let mut ids = vec![LeaseId(1); count];
+        ids.push(LeaseId(3));
+        let ticket = member.ticket();
+        member.turn(vec![Input::Renew { ticket, ids, pace: stated(200), only_exceptions: true }]);
+        assert_eq!(answered_after_ms(&mut member, &[ticket]), wanted_ms);
+    }
+}
+
+#[test]
+fn renewals_without_a_delay_share_the_entry_after_the_one_in_flight() {
+    let mut member = busy(ms(60_000), ms(1));
+    let before = member.replica.state().applied();
+    member.disk_works = false;
+    let tickets = send(&mut member, &[stated(0); 100]);
+    member.disk_works = true;
+    member.sync();
+    member.run(ms(1));
+    assert!(all_answered(&mut member, &tickets));
+    assert_eq!(member.replica.state().applied() - before, 2);
 }
 
 #[test]

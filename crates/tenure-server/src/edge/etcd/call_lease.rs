@@ -46,7 +46,7 @@ pub(super) async fn renew_during<T>(handle: &Handle, id: LeaseId, wait: impl Fut
         loop {
             sleep(RENEW_EVERY).await;
             // If renewals keep failing, the lease expires, and the waiter notices that its key is deleted.
-            let _ = handle.renew(vec![id], Pace::Unknown).await;
+            let _ = handle.renew(vec![id], Pace::Stated { delay_max: Nanos::MAX }).await;
         }
     };
     tokio::select! {

@@ -117,7 +117,7 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<BoxStream<pb::LeaseKeepAliveResponse>>, Status> {
-        let observers = self.ctx.observe_renewals(&request);
+        let observers = self.ctx.observe_renewals(&request)?;
         let responses = KeepAlive::new(Arc::clone(&self.ctx), request.into_inner(), observers);
         Ok(encoded_body::respond(Body::new(responses)))
     }

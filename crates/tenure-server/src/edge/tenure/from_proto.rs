@@ -37,6 +37,7 @@ pub(super) struct Renewals {
     pub(super) secret: Option<Secret>,
     /// Zero if the client does not say.
     pub(super) expected_ttl: Nanos,
+    pub(super) delay_max: Option<Nanos>,
 }
 
 pub(super) struct Revocation {
@@ -199,12 +200,13 @@ fn lease_ids(ids: Vec<i64>) -> Result<Vec<LeaseId>, Status> {
 }
 
 pub(super) fn keep_alive(request: pb::KeepAliveRequest) -> Result<Renewals, Status> {
-    let pb::KeepAliveRequest { ids, ttl_ms, secret, expected_ttl_ms, .. } = request;
+    let pb::KeepAliveRequest { ids, ttl_ms, secret, expected_ttl_ms, max_delay_ms } = request;
     Ok(Renewals {
         ttl: Some(time("ttl_ms", ttl_ms, TTL_MS_MIN).map_err(invalid)?).filter(|ttl| !ttl.is_zero()),
         ids: lease_ids(ids)?,
         secret: Secret::of(secret).map_err(invalid)?,
         expected_ttl: time("expected_ttl_ms", expected_ttl_ms, 0).map_err(invalid)?,
+        delay_max: max_delay_ms.map(|ms| Nanos::from_millis(ms.into())),
     })
 }
 

@@ -2,6 +2,7 @@
 //! order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
@@ -23,12 +24,9 @@ use crate::calls::caller::Caller;
 use crate::driver::handle::Renewals;
 use crate::edge::errors::Invalid;
 use crate::edge::{Context, audit_refused_renewals};
-use crate::renewals::pacer::Pacer;
+use crate::renewals::pacer::{Pacer, UNANSWERED_MAX};
 use crate::renewals::renewers::{RenewedBy, Renewing};
 use crate::telemetry::audit::Subject;
-
-/// How many messages are processed at the same time. They share log entries, so this makes renewals cheaper.
-const MESSAGES_MAX: usize = 16;
 
 /// The responses to `requests`. The first invalid request ends the stream.
 pub(super) fn responses(
@@ -39,6 +37,8 @@ pub(super) fn responses(
 ) -> impl Stream<Item = Result<pb::KeepAliveResponse, Status>> {
     let ctx = Arc::new(ctx);
     let pacer = Arc::new(Mutex::new(pacer));
+    // The unanswered messages with a stated delay above 0.
+    let delayed_count = Arc::new(AtomicUsize::new(0));
     let closed = Arc::new(Notify::new());
     let end = stream::poll_fn({
         let closed = Arc::clone(&closed);
@@ -49,26 +49,38 @@ pub(super) fn responses(
     });
     let renew = move |request: Result<pb::KeepAliveRequest, Status>| {
         let checked = request.and_then(from_proto::keep_alive);
-        let paced = checked.map(|asked| (lock(&pacer).batch(1, note(&mut renewing, &asked)), asked));
+        let paced =
+            checked.map(|asked| (lock(&pacer).batch(1, note(&mut renewing, &asked), asked.delay_max), asked));
         let ctx = Arc::clone(&ctx);
         let pacer = Arc::clone(&pacer);
+        let delayed_count = Arc::clone(&delayed_count);
         let caller = renewing.caller().cloned().unwrap_or_default();
         // An old client can miss a refusal only in its first request.
         let old_client = old_client.take().map(|client| (client, Arc::clone(&closed)));
         async move {
             let (pace, asked) = paced?;
             let id_count = asked.ids.len();
+            let sets_ttl = asked.ttl.is_some();
+            let is_delayed = !sets_ttl && matches!(pace, Pace::Stated { delay_max } if !delay_max.is_zero());
+            delayed_count.fetch_add(is_delayed.into(), Ordering::Relaxed);
             let response = renew(&ctx, &caller, asked, pace).await;
+            delayed_count.fetch_sub(is_delayed.into(), Ordering::Relaxed);
             lock(&pacer).answered(false);
             let response = response?;
             audit_refused_renewals(Some(&caller), response.refused.iter().copied().map(LeaseId));
+            // A new TTL or a refusal does not take the waiting renewals along, but its response must follow theirs. So an empty renewal
+            // does that. If it fails, they report the error.
+            let has_skipped_queue = sets_ttl || !response.refused.is_empty();
+            if has_skipped_queue && !is_delayed && delayed_count.load(Ordering::Relaxed) > 0 {
+                let _ = ctx.handle.renew_batch(Vec::new(), Pace::AT_ONCE).await;
+            }
             if let Some((client, closed)) = old_client {
                 client.check(&ctx, id_count, &response.refused, &closed).await?;
             }
             Ok(response)
         }
     };
-    requests.chain(end).map(renew).buffered(MESSAGES_MAX)
+    requests.chain(end).map(renew).buffered(UNANSWERED_MAX)
 }
 
 /// The connection of a holder-only lease is found by its renewal ID, so a client without the secret does not replace it.
@@ -154,10 +166,11 @@ async fn exceptions_with(
     let (missing, mut renewed): (Vec<_>, Vec<_>) =
         results.partition(|renewed| renewed.remaining.is_none() && !refused.contains(&renewed.id));
     if !missing.is_empty() {
+        // A stated delay applies to the whole request, so it must not begin again.
+        let pace = if matches!(pace, Pace::Stated { .. }) { Pace::AT_ONCE } else { Pace::Unknown };
         let second;
         (header, second) =
-            exceptions(ctx, caller, missing.iter().map(|renewed| renewed.id).collect(), asked, Pace::Unknown)
-                .await?;
+            exceptions(ctx, caller, missing.iter().map(|renewed| renewed.id).collect(), asked, pace).await?;
         renewed.extend(second.renewed);
         refused.extend(second.refused);
     }

@@ -45,6 +45,15 @@ fn requests_become_the_same_bytes_as_with_prost() {
 }
 
 #[test]
+fn a_delay_of_zero_differs_from_none() {
+    assert_read_as(
+        "/tenure/v1/leases/keepalive",
+        r#"{"maxDelayMs":0}{"max_delay_ms":null}"#,
+        r#"{"max_delay_ms":0}{}"#,
+    );
+}
+
+#[test]
 fn numbers_stay_exact_in_all_their_forms() {
     for (given, wanted) in [
         ("9223372036854775807", i64::MAX),

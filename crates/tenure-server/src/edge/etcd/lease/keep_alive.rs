@@ -70,7 +70,7 @@ pub(super) struct KeepAlive<R> {
     renewing: Renewing,
     /// The status for the trailers once the requests have ended; `None` while the client can send more.
     ended: Option<Status>,
-    /// One at a time, except in a burst of periodic renewals.
+    /// One at a time, except in a burst of periodic renewals, or if the client has stated a delay.
     batches: FuturesOrdered<Batch>,
     /// Renewals that were read, for the next batches.
     waiting: VecDeque<LeaseId>,
@@ -131,13 +131,14 @@ where
         let count = self.waiting.len().min(BATCH_MAX);
         if count > 0 && (self.batches.is_empty() || self.pacer.is_in_burst()) {
             let ids: Vec<LeaseId> = self.waiting.drain(..count).collect();
-            let pace = self.pacer.batch(count, self.renewing.renews(&ids));
+            let pace = self.pacer.batch(count, self.renewing.renews(&ids), None);
             self.batches.push_back(Box::pin(renew(Arc::clone(&self.ctx), ids, pace)));
         }
     }
 
     fn respond(&mut self, header: Header, Renewals { renewed, refused, .. }: Renewals) -> Next {
-        let is_only_request = !self.has_responded && renewed.len() == 1 && self.waiting.is_empty();
+        let is_only_request =
+            !self.has_responded && renewed.len() == 1 && self.waiting.is_empty() && self.batches.is_empty();
         if is_only_request && !refused.is_empty() {
             if let Some(caller) = self.renewing.caller() {
                 caller.subject().leases.extend(refused);

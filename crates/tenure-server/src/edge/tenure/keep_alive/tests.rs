@@ -89,7 +89,7 @@ async fn messages_are_processed_together_and_answered_in_their_order() {
         None
     });
     let observers = (fake.ctx.renewers.stream(None), Pacer::new(None));
-    let requests = (1..=MESSAGES_MAX + 5).map(|count| ask(&vec![7; count]));
+    let requests = (1..=UNANSWERED_MAX + 5).map(|count| ask(&vec![7; count]));
     let mut responses = Box::pin(responses(fake.ctx.clone(), tokio_stream::iter(requests), observers, None));
     tokio::select! {
         biased;
@@ -97,8 +97,8 @@ async fn messages_are_processed_together_and_answered_in_their_order() {
         () = std::future::ready(()) => {}
     }
     let sizes: Vec<usize> =
-        (0..MESSAGES_MAX).map(|_| sizes.recv_timeout(TEST_TIMEOUT).expect("it is asked")).collect();
-    assert_eq!(sizes, (1..=MESSAGES_MAX).collect::<Vec<_>>());
+        (0..UNANSWERED_MAX).map(|_| sizes.recv_timeout(TEST_TIMEOUT).expect("it is asked")).collect();
+    assert_eq!(sizes, (1..=UNANSWERED_MAX).collect::<Vec<_>>());
 
     let fake = Fake::new(|input| {
         let Input::Renew { ids, .. } = input else { panic!("only renewals, not {input:?}") };

@@ -7,6 +7,7 @@ import static java.time.Duration.ofSeconds;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.support.Traffic;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
@@ -27,6 +28,20 @@ class RenewalTest extends ServerFixture {
         eventually(() -> assertThat(tenure.metric(Metric.LEASES_AT_RISK)).isZero());
         assertThat(lease.isAtRisk()).isFalse();
         lease.check();
+    }
+
+    @Test
+    void onlyBackgroundRenewalsAllowADelay() {
+        Traffic traffic = new Traffic(proxy);
+        Lease lease = client(settings()).grant(LeaseSpec.ttl(ofSeconds(6)));
+        eventually(() -> assertThat(traffic.streams()).anyMatch(sent -> sent.contains(endOfRenewal(6000, 120))));
+        lease.setTtl(ofSeconds(16));
+        assertThat(traffic.streams()).anyMatch(sent -> sent.contains(endOfRenewal(16_000, 0)));
+    }
+
+    /** Encodes {@code expected_ttl_ms} in two bytes, and {@code max_delay_ms} in one. */
+    private static String endOfRenewal(int ttlMillis, int delayMillis) {
+        return new String(new char[] {4 << 3, (char) (ttlMillis % 128 + 128), (char) (ttlMillis / 128), 5 << 3, (char) delayMillis});
     }
 
     @Test

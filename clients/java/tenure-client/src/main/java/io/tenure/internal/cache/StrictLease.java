@@ -81,11 +81,12 @@ final class StrictLease {
     private void offer(Lease lease, long sent) {
         offered = Clock.deadline(sent, Clock.fromMillis(lease.getRemainingMs()));
         needed = lease.getCacheRevision();
-        later(sent + ttl / 3 - Clock.now(), this::renew);
+        later(sent + ttl / 3 - Clock.now(), () -> renew(LeaseCalls.backgroundDelayMillis(Math.min(ttl, core.cluster.timeout))));
     }
 
-    private void renew() {
-        KeepAliveRequest renewal = KeepAliveRequest.newBuilder().addIds(request.getId()).setSecret(request.getSecret()).build();
+    private void renew(int delayMillis) {
+        KeepAliveRequest renewal =
+                KeepAliveRequest.newBuilder().addIds(request.getId()).setSecret(request.getSecret()).setMaxDelayMs(delayMillis).build();
         Futures.when(core.calls.renew(renewal, ttl), answer -> {
             // The lease of a cache is always an exception.
             List<Lease> renewed = answer.response.getExceptionsList();
@@ -100,7 +101,7 @@ final class StrictLease {
             }
             // This also repeats the confirmation, which a member that has restarted does not know.
             settle();
-        }, error -> later(error instanceof UnavailableException ? Loop.RETRY_PAUSE : ttl / 3, this::renew));
+        }, error -> later(error instanceof UnavailableException ? Loop.RETRY_PAUSE : ttl / 3, () -> renew(0)));
     }
 
     private void later(long delay, Runnable task) {

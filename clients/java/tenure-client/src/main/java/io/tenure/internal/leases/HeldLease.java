@@ -36,6 +36,8 @@ public final class HeldLease {
     long due;
     /** Asks for another renewal right after the current one. */
     boolean isUrgent;
+    /** Whether the planned renewal is a regular one: not urgent, and not a retry. */
+    boolean isRegular;
     /** When the current renewal was first tried, or 0. */
     long renewingSince;
 

@@ -38,6 +38,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 
 /** The requests of the lease API. It remembers no leases. */
@@ -81,6 +82,11 @@ public final class LeaseCalls {
     /** Returns how long the server may delay a renewal, to combine it with others. */
     public static long serverDelay(long ttl) {
         return Math.min(ttl / 50, 200 * MILLISECOND);
+    }
+
+    /** Returns the {@code max_delay_ms} of a renewal that nobody waits for. */
+    public static int backgroundDelayMillis(long ttl) {
+        return (int) (serverDelay(ttl) / MILLISECOND);
     }
 
     public static <T> List<List<T>> batches(List<T> all) {
@@ -202,9 +208,11 @@ public final class LeaseCalls {
         return renew(request, 0, CallTimeouts.ofRenewal(Math.min(usual / 18, 300 * MILLISECOND) + serverDelay(usual), cluster.timeout));
     }
 
-    /** Accepts only an answer of this cluster, unless its ID is 0. */
+    /** Accepts only an answer of this cluster, unless its ID is 0. Only the first attempt allows the delay in the request, if any. */
     public CompletableFuture<Answer<KeepAliveResponse>> renew(KeepAliveRequest request, long clusterId, CallTimeouts timeouts) {
-        return cluster.hedged(timeouts, Answer.timed(connection -> orOnEtcd(connection.send(KEEP_ALIVE, request, timeouts.timeout),
+        AtomicInteger delayMillis = new AtomicInteger(request.getMaxDelayMs());
+        Supplier<KeepAliveRequest> next = () -> request.toBuilder().setMaxDelayMs(delayMillis.getAndSet(0)).build();
+        return cluster.hedged(timeouts, Answer.timed(connection -> orOnEtcd(connection.send(KEEP_ALIVE, next.get(), timeouts.timeout),
                 () -> EtcdLeases.renew(connection, request, timeouts.timeout)).thenApply(response -> {
                     if (clusterId != 0) {
                         Errors.checkCluster(clusterId, response.getHeader().getClusterId());

@@ -103,6 +103,7 @@ public final class Renewer {
         if (lease.hold.isHeld()) {
             lease.early = lease.isUrgent ? 0 : early;
             lease.due = lease.isUrgent ? 0 : due;
+            lease.isRegular = !lease.isUrgent && lease.renewingSince == 0;
             lease.isUrgent = false;
             renewalQueue.add(lease);
             wakeAt(lease.due);
@@ -148,6 +149,9 @@ public final class Renewer {
         long timeout = Math.min(Math.max(Math.max(lastRemaining / 2, ttl / 3), 100 * MILLISECOND), 5 * SECOND);
         KeepAliveRequest.Builder request = any.renewalParams().toBuilder();
         leases.forEach(lease -> request.addIds(lease.id));
+        if (leases.stream().allMatch(lease -> lease.isRegular && !lease.hold.isAtRisk())) {
+            request.setMaxDelayMs(LeaseCalls.backgroundDelayMillis(Math.min(ttl, lastRemaining)));
+        }
         // An adaptive TTL grows only if the slow answer is awaited.
         CallTimeouts timeouts = timeouts(ttl, lastRemaining, any.grantSpec.adapts() ? Math.max(timeout, lastRemaining) : timeout);
         Futures.when(calls.renew(request.build(), any.clusterId, timeouts), answer -> apply(leases, ttl, answer), error -> {

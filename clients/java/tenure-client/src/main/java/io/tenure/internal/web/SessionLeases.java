@@ -22,6 +22,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /** Grants and renews the leases of web sessions. It collects renewals, because a session has many requests. */
 final class SessionLeases {
@@ -64,18 +65,19 @@ final class SessionLeases {
             return renew(KeepAliveRequest.newBuilder().addIds(lease), idleMillis);
         }
         if (!batches.containsKey(idleMillis)) {
-            core.loop.after(Math.min(idle / 10, DELAY_MAX), () -> flush(idleMillis));
+            int delayMillis = LeaseCalls.backgroundDelayMillis(Math.min(idle, core.cluster.timeout));
+            core.loop.after(Math.min(idle / 10, DELAY_MAX), () -> flush(idleMillis, delayMillis));
         }
         batches.computeIfAbsent(idleMillis, key -> new TreeSet<>()).add(lease);
         return Futures.done();
     }
 
     private CompletableFuture<?> flushAll() {
-        new ArrayList<>(batches.keySet()).forEach(this::flush);
+        new ArrayList<>(batches.keySet()).forEach(idleMillis -> flush(idleMillis, 0));
         return Futures.all(unanswered);
     }
 
-    private void flush(long idleMillis) {
+    private void flush(long idleMillis, int delayMillis) {
         Set<Long> leases = batches.remove(idleMillis);
         if (leases == null) {
             return;
@@ -84,7 +86,10 @@ final class SessionLeases {
         long end = Clock.now() + Clock.fromMillis(idleMillis);
         List<CompletableFuture<Void>> renewals = new ArrayList<>();
         for (List<Long> ids : LeaseCalls.batches(new ArrayList<>(leases))) {
-            renewals.add(core.loop.retry(() -> renew(KeepAliveRequest.newBuilder().addAllIds(ids), idleMillis),
+            // Retries allow no delay.
+            AtomicInteger nextDelay = new AtomicInteger(delayMillis);
+            renewals.add(core.loop.retry(
+                    () -> renew(KeepAliveRequest.newBuilder().addAllIds(ids).setMaxDelayMs(nextDelay.getAndSet(0)), idleMillis),
                     error -> error instanceof UnavailableException && Clock.now() < end && !core.loop.isClosed()));
         }
         CompletableFuture<Void> all = Futures.all(renewals);
