@@ -36,9 +36,10 @@ func (s system) put(key, value int, body *bytes.Buffer) {
 }
 
 func (s system) keyReads() workload {
+	fill := workload{connect: func() func(int) { return func(key int) { s.put(key, key, new(bytes.Buffer)) } }}
+	fill.run(func(key int) bool { return key < keyCount })
 	var encoded [keyCount][]byte
 	for key := range encoded {
-		s.put(key, key, new(bytes.Buffer))
 		encoded[key] = base64.StdEncoding.AppendEncode(nil, []byte(keyValue(key)))
 	}
 	return workload{s.pids, func() func(int) {

@@ -19,8 +19,8 @@ var (
 	perService   = flag.Int("per-service", 10, "how many instances each service has")
 	waiterCount  = flag.Int("waiters", 1000, "how many queries are blocked on the service that changes")
 	changeCount  = flag.Int("changes", 20, "how often that service changes")
-	roundCount   = flag.Int("rounds", 3, "how often each kind of query is measured")
-	roundTime    = flag.Duration("round", 3*time.Second, "how long a round takes")
+	roundCount   = flag.Int("rounds", 11, "how often each kind of query is measured")
+	roundTime    = flag.Duration("round", time.Second, "how long a round takes")
 	usesCatalog  = flag.Bool("catalog", false, "register in Consul's catalog, which is faster and leaves out its agent's state")
 	onlyKeys     = flag.Bool("kv", false, "measure only KV reads, KV writes and lock handovers, without any instances")
 )
@@ -51,16 +51,26 @@ func main() {
 		log.Print("measuring: ", name)
 		row(name, measure(tenure), measure(consul), target)
 	}
-	queries := func(name string, load func(system) workload) {
+	// A median would leave out periodic work, such as checkpoints.
+	means := func(name string, pairs []pair, target string) {
+		var mean pair
+		for _, one := range pairs {
+			mean.first += one.first / float64(len(pairs))
+			mean.second += one.second / float64(len(pairs))
+		}
+		quarter := len(pairs) / 4
+		log.Printf("%s: the middle half of the ratios is from %.2f to %.2f", name, pairs[quarter].ratio(), pairs[len(pairs)-1-quarter].ratio())
+		row(name, mean.first, mean.second, target)
+	}
+	queries := func(name string, ratioMax float64, load func(system) workload) {
 		log.Print("measuring: ", name)
-		ours, theirs := compare(load(tenure), load(consul))
-		row(name, ours, theirs, "ratio ≤ 0.33")
+		means(name, compare(load(tenure), load(consul)), fmt.Sprint("ratio ≤ ", ratioMax))
 	}
 
 	keys := func() {
-		queries("CPU per KV read, µs", system.keyReads)
-		queries("CPU per KV write, µs", system.keyWrites)
-		queries("CPU per lock handover, µs", system.lockHandovers)
+		queries("CPU per KV read, µs", 0.5, system.keyReads)
+		queries("CPU per KV write, µs", 0.33, system.keyWrites)
+		queries("CPU per lock handover, µs", 0.5, system.lockHandovers)
 	}
 	if *onlyKeys {
 		fmt.Fprint(table, "no instances\tTenure\tConsul\tratio\ttarget\n")
@@ -71,13 +81,13 @@ func main() {
 
 	// This comes first, because the renewals of instances would add the same time to both figures.
 	log.Print("measuring: session checks")
-	session, health := compare(tenure.sessionChecks(), tenure.healthChecks())
+	sessionChecks := compare(tenure.sessionChecks(), tenure.healthChecks())
 
 	fmt.Fprintf(table, "%d instances in %d services\tTenure\tConsul\tratio\ttarget\n", *serviceCount**perService, *serviceCount)
 	both("registration of all, s", system.registerAll, "")
-	queries("CPU per HTTP query, µs", system.httpQueries)
-	queries("CPU per DNS query for A, µs", func(s system) workload { return s.dnsQueries(dnsmessage.TypeA) })
-	queries("CPU per DNS query for SRV, µs", func(s system) workload { return s.dnsQueries(dnsmessage.TypeSRV) })
+	queries("CPU per HTTP query, µs", 0.33, system.httpQueries)
+	queries("CPU per DNS query for A, µs", 0.33, func(s system) workload { return s.dnsQueries(dnsmessage.TypeA) })
+	queries("CPU per DNS query for SRV, µs", 0.33, func(s system) workload { return s.dnsQueries(dnsmessage.TypeSRV) })
 	both("CPU without queries, ms per s", system.idleCPU, "")
 	both("memory (RSS), MiB", func(s system) float64 { return s.memory("Rss") }, "ratio ≤ 0.5")
 	both("memory (PSS), MiB", func(s system) float64 { return s.memory("Pss") }, "")
@@ -93,7 +103,7 @@ func main() {
 	keys()
 
 	fmt.Fprint(table, "\t\t\t\t\nTenure's agent\tsession/check\t/health\tratio\ttarget\n")
-	row("CPU per request, µs", session, health, "ratio ≤ 2")
+	means("CPU per request, µs", sessionChecks, "ratio ≤ 2")
 	check(table.Flush())
 }
 

@@ -6,11 +6,13 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,20 +32,34 @@ type workload struct {
 	connect func() func(number int)
 }
 
-// compare returns the CPU time per request in µs. The workloads take turns, after a round that does not count.
-func compare(first, second workload) (float64, float64) {
-	var seconds, counts [2]float64
-	for round := range *roundCount + 1 {
-		for place, load := range []workload{first, second} {
-			before, end := cpuTime(load.pids), time.Now().Add(*roundTime)
-			count := load.run(func(int) bool { return time.Now().Before(end) })
-			if round > 0 {
-				seconds[place] += (cpuTime(load.pids) - before).Seconds()
-				counts[place] += float64(count)
-			}
+// A pair has the CPU time per request of two workloads that ran directly after each other, in µs.
+type pair struct{ first, second float64 }
+
+func (p pair) ratio() float64 { return p.first / p.second }
+
+// compare returns a pair for each round, sorted by their ratios. The workloads alternate in starting a round, so that
+// a machine that gets slower or faster favors neither.
+func compare(first, second workload) []pair {
+	// This round only warms up.
+	first.measure()
+	second.measure()
+	pairs := make([]pair, *roundCount)
+	for round := range pairs {
+		if round%2 == 0 {
+			pairs[round] = pair{first: first.measure(), second: second.measure()}
+		} else {
+			pairs[round] = pair{second: second.measure(), first: first.measure()}
 		}
 	}
-	return seconds[0] / counts[0] * 1e6, seconds[1] / counts[1] * 1e6
+	slices.SortFunc(pairs, func(one, other pair) int { return cmp.Compare(one.ratio(), other.ratio()) })
+	return pairs
+}
+
+// measure returns the CPU time per request of one round, in µs.
+func (load workload) measure() float64 {
+	before, end := cpuTime(load.pids), time.Now().Add(*roundTime)
+	count := load.run(func(int) bool { return time.Now().Before(end) })
+	return (cpuTime(load.pids) - before).Seconds() / float64(count) * 1e6
 }
 
 // run sends requests while goesOn accepts their numbers, and returns their count.
