@@ -66,7 +66,7 @@ impl Dispatcher {
     {
         let Dispatcher { services, metrics, request_memory, reading, connection } = self;
         let Some(method) = metrics.grpc.find(request.uri().path()) else {
-            // A stream of transactions makes a call for each message.
+            // `Calls.Multiplex` and `Transactions.Run` make calls themselves.
             request.extensions_mut().insert(self.clone());
             return Calling {
                 future: services.call(request.map(GrpcBody::new)),
@@ -222,6 +222,11 @@ pub(crate) struct Sent {
 }
 
 impl Sent {
+    /// `Some` if memory is reserved for this response.
+    pub(crate) fn delivery(&self) -> Option<Arc<Delivery>> {
+        self.delivery.clone()
+    }
+
     /// For data that was made from this response and is sent in its place. The memory for the response stays reserved until then.
     pub(crate) fn carry(&self, data: Bytes) -> Bytes {
         match &self.delivery {

@@ -2,7 +2,7 @@
 //! and the service adds the *subject*: the keys and leases that the call names. Both are logged when the call ends.
 
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use hyper::HeaderMap;
@@ -33,6 +33,17 @@ pub(crate) struct Connection {
     last: Mutex<Option<Connected>>,
     /// Only connections that renew leases have one.
     disconnect: OnceLock<DisconnectGuard>,
+    /// How many [`Slot`]s are taken.
+    slot_count: AtomicU32,
+}
+
+/// Counts a multiplexed call towards the limit of its connection.
+pub(crate) struct Slot(Arc<Connection>);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.slot_count.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 /// A client, with the connection counted for it.
@@ -53,7 +64,20 @@ impl Connection {
         certificate: Option<Arc<str>>,
         audit: Arc<Audit>,
     ) -> Connection {
-        Connection { address, certificate, audit, last: Mutex::default(), disconnect: OnceLock::new() }
+        Connection {
+            address,
+            certificate,
+            audit,
+            last: Mutex::default(),
+            disconnect: OnceLock::new(),
+            slot_count: AtomicU32::new(0),
+        }
+    }
+
+    pub(crate) fn take_slot(self: &Arc<Connection>, count_max: u32) -> Option<Slot> {
+        let taken_count = self.slot_count.fetch_add(1, Ordering::Relaxed);
+        let slot = Slot(Arc::clone(self));
+        (taken_count < count_max).then_some(slot)
     }
 
     pub(crate) fn address(&self) -> Option<SocketAddr> {

@@ -21,6 +21,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::task::AtomicWaker;
 use prometheus::{IntCounter, IntGauge};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Sleep, sleep, timeout};
@@ -191,7 +192,7 @@ impl Held {
 
     /// Keeps the memory reserved as long as the data exists.
     pub(crate) fn carry(self, data: Bytes) -> Bytes {
-        Bytes::from_owner(Carried { data, _with: self })
+        carry(data, self)
     }
 }
 
@@ -214,6 +215,8 @@ pub(crate) struct Reading {
     waiting: AtomicUsize,
     /// Whether data was written since the last check.
     moves: AtomicBool,
+    /// Starts the timer of [`Unread`]. Nothing else wakes it if a delivery waits behind unread data of its stream.
+    first_delivery: AtomicWaker,
 }
 
 impl Reading {
@@ -230,13 +233,15 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     pub(crate) fn new(held: Option<Held>, reading: Arc<Reading>) -> Delivery {
-        reading.waiting.fetch_add(1, Ordering::Relaxed);
+        if reading.waiting.fetch_add(1, Ordering::Relaxed) == 0 {
+            reading.first_delivery.wake();
+        }
         Delivery { _held: held, reading }
     }
 
     /// Wraps data of the response. The delivery lasts until all of its data was sent and dropped.
     pub(crate) fn carry(self: &Arc<Delivery>, data: Bytes) -> Bytes {
-        Bytes::from_owner(Carried { data, _with: self.clone() })
+        carry(data, Arc::clone(self))
     }
 }
 
@@ -244,6 +249,11 @@ impl Drop for Delivery {
     fn drop(&mut self) {
         self.reading.waiting.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// Keeps `with` alive as long as the data exists.
+pub(crate) fn carry(data: Bytes, with: impl Send + 'static) -> Bytes {
+    Bytes::from_owner(Carried { data, _with: with })
 }
 
 struct Carried<T> {
@@ -275,6 +285,7 @@ impl Future for Unread {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let Unread { reading, wait, since } = self.get_mut();
+        reading.first_delivery.register(cx.waker());
         let moves = reading.moves.swap(false, Ordering::Relaxed);
         if reading.waiting.load(Ordering::Relaxed) == 0 {
             *since = None;
@@ -339,6 +350,15 @@ mod tests {
         assert!(room.take(LARGE).await.is_err());
         drop(alone);
         assert!(room.take(LARGE).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_delivery_starts_the_timer_of_an_idle_connection() {
+        let reading = Arc::new(Reading::default());
+        let unread = tokio::spawn(Unread::new(Arc::clone(&reading), Duration::ZERO));
+        tokio::task::yield_now().await;
+        let _delivery = Delivery::new(None, reading);
+        timeout(WAIT, unread).await.expect("the connection is cut").expect("no panic");
     }
 
     #[tokio::test]

@@ -127,7 +127,8 @@ pub(super) fn in_pieces<M: Default>(
     response
 }
 
-fn encode(message: &impl Message) -> Result<Bytes, Status> {
+/// Encodes a message with its prefix.
+pub(super) fn encode(message: &impl Message) -> Result<Bytes, Status> {
     let len = message.encoded_len();
     let prefix = prefix(len)?;
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + len);

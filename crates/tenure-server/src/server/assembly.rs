@@ -131,6 +131,7 @@ impl<I: Io> Parts<'_, I> {
                 request_timeout: config.request_timeout(),
                 quota_bytes: config.quota_bytes,
                 max_learners: config.max_learners,
+                max_concurrent_streams: config.max_concurrent_streams,
             },
             stopping: stopped,
             storage: self.storage,

@@ -74,6 +74,7 @@ pub struct Metrics {
     pub(crate) responses_refused: IntCounter,
     pub(crate) connections_unread: IntCounter,
     pub(crate) requests_limited: IntCounter,
+    pub(crate) multiplexed_calls: IntCounter,
     pub(crate) audit_dropped: IntCounter,
 
     pub(crate) health_success: IntCounter,
@@ -97,7 +98,7 @@ impl Metrics {
             quota_bytes,
             wal_fsync: new.histogram(
                 "etcd_disk_wal_fsync_duration_seconds",
-                "Duration of an fsync of the write-ahead log.",
+                "Duration of an fsync of the write-ahead log, including the write if it bypassed the page cache.",
                 doubling(0.001 / 16.0, 18),
             ),
             wal_write: new.histogram(
@@ -201,6 +202,7 @@ impl Metrics {
                 "Connections closed because a large response was not read.",
             ),
             requests_limited: new.counter("tenure_requests_limited_total", "Requests refused because of --max-client-request-rate."),
+            multiplexed_calls: new.counter("tenure_multiplexed_calls_total", "Calls accepted on streams of Calls.Multiplex. They also count as calls of their methods."),
             audit_dropped: new.counter("tenure_audit_lines_dropped_total", "Lines of the audit log that were dropped, because its output was too slow or failed."),
             health_success: new
                 .counter("etcd_server_health_success", "Health requests answered with healthy."),

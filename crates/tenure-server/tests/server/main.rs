@@ -7,6 +7,7 @@ mod gateway;
 mod leases;
 mod limits;
 mod logged;
+mod multiplex;
 mod reflection;
 mod served;
 mod transactions;

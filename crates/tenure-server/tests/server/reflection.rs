@@ -20,9 +20,14 @@ async fn all_services_are_listed_and_described() {
     let listed = ask(&served, MessageRequest::ListServices(String::new())).await;
     let Some(MessageResponse::ListServicesResponse(list)) = listed else { panic!("{listed:?}") };
     let names: Vec<_> = list.service.into_iter().map(|service| service.name).collect();
-    for wanted in
-        ["etcdserverpb.KV", "v3lockpb.Lock", "tenure.v1.Leases", "tenure.v1.Caches", "grpc.health.v1.Health"]
-    {
+    for wanted in [
+        "etcdserverpb.KV",
+        "v3lockpb.Lock",
+        "tenure.v1.Leases",
+        "tenure.v1.Caches",
+        "tenure.v1.Calls",
+        "grpc.health.v1.Health",
+    ] {
         assert!(names.iter().any(|name| name == wanted), "{wanted} is missing in {names:?}");
     }
     for name in names {

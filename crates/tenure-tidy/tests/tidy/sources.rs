@@ -78,6 +78,8 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-agent/src/serve/xds/log.rs", "how many lines were logged in this minute"),
     ("crates/tenure-agent/src/services/health.rs", "how long a check has failed"),
     ("crates/tenure-client/src/channel/activity.rs", "how long a call has been silent"),
+    ("crates/tenure-client/src/channel/call_channel/multiplexer.rs", "whether a connection is busy"),
+    ("crates/tenure-client/src/channel/call_channel/stream_task.rs", "when a stream is old or silent"),
     ("crates/tenure-client/src/channel/liveness.rs", "how long a stream has been silent"),
     ("crates/tenure-client/src/channel/unary.rs", "when a request times out"),
     ("crates/tenure-client/src/events.rs", "how long a call may still wait for events"),
@@ -104,6 +106,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-storage/src/reserve.rs", "how long a piece of a spare file took"),
     ("crates/tenure-server/src/driver.rs", "how long a turn took"),
     ("crates/tenure-server/src/edge.rs", "how long a request took, for the log"),
+    ("crates/tenure-server/src/edge/tenure/multiplex/task.rs", "how much of a timeout is left after a wait"),
     (
         "crates/tenure-server/src/listen/guard.rs",
         "how long a client may take to begin, and how fast it floods",

@@ -2,24 +2,19 @@
 //! stream itself is not counted.
 
 use std::pin::Pin;
-use std::time::Duration;
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use futures_util::stream;
 use http_body::Frame;
 use http_body_util::{BodyExt, Full};
-use prost::Message;
-use tenure_proto::etcdserverpb::{TxnRequest, TxnResponse};
+use tenure_proto::etcdserverpb::TxnResponse;
 use tenure_proto::leases as pb;
 use tenure_proto::leases::transactions_server::{self, TransactionsServer};
-use tenure_replica::effect::WatchOutput;
-use tenure_replica::input::{WatchCreate, WatchInput};
-use tenure_state::key::KeyRange;
-
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::{BoxStream, http};
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::key_wait::KeyWait;
 use crate::calls::{Dispatcher, Sent, request_memory};
 use crate::edge::{Context, encoded_body, errors, large};
 
@@ -28,8 +23,6 @@ const TXN: &str = "/etcdserverpb.KV/Txn";
 const OF_STREAM: [&str; 2] = ["grpc-encoding", "hasleader"];
 /// Larger messages would have to count towards the memory for requests.
 const MESSAGE_BYTES_MAX: usize = request_memory::FREE_BYTES as usize;
-/// Longer waits need a watch, which operators can see in `tenure top`.
-const WAIT_MS_MAX: u32 = 1_000;
 
 pub(crate) struct Transactions {
     ctx: Context,
@@ -100,9 +93,8 @@ impl Running {
             let pb::RunRequest { txn, wait_for } =
                 self.requests.message().await?.ok_or_else(|| Status::ok(""))?;
             let txn = txn.ok_or_else(|| Status::invalid_argument("tenure: the request has no txn"))?;
-            if let Some(change) = wait_for {
-                let (watch, timeout) = watch_of(change)?;
-                let _ = tokio::time::timeout(timeout, changed(&self.ctx, &self.head, watch)).await;
+            if let Some(pb::KeyChange { key, revision, timeout_ms }) = wait_for {
+                KeyWait::new(key, revision, timeout_ms)?.run(&self.ctx, &self.head).await;
             }
             Ok::<_, Status>(txn)
         };
@@ -111,48 +103,11 @@ impl Running {
             () = &mut self.stopped => return Err(errors::stopped()),
             txn = due => txn?,
         };
-        let Ok(response) =
-            self.dispatcher.call(http::Request::from_parts(self.head.clone(), encode(&txn))).await;
+        let body = Full::new(large::encode(&txn)?);
+        let Ok(response) = self.dispatcher.call(http::Request::from_parts(self.head.clone(), body)).await;
         check(response.headers())?;
         Ok(response.into_body())
     }
-}
-
-fn watch_of(change: pb::KeyChange) -> Result<(WatchCreate, Duration), Status> {
-    let pb::KeyChange { key, revision, timeout_ms } = change;
-    if key.is_empty() || revision < 1 || !(1..=WAIT_MS_MAX).contains(&timeout_ms) {
-        return Err(Status::invalid_argument(format!(
-            "tenure: wait_for needs a key, a positive revision, and a timeout_ms from 1 to {WAIT_MS_MAX}"
-        )));
-    }
-    let range = KeyRange::One(key);
-    let start = revision.saturating_add(1);
-    let watch = WatchCreate { id: 0, range, start, puts: true, deletes: true, prev: false, progress: false };
-    Ok((watch, Duration::from_millis(timeout_ms.into())))
-}
-
-/// Returns when the watch has an event, or has failed.
-async fn changed(ctx: &Context, head: &http::request::Parts, watch: WatchCreate) {
-    let (stream, mut outputs) = if ctx.auth.is_enabled() {
-        // The transaction reports a failed login.
-        let Ok(Some(user)) = ctx.auth.user(&ctx.handle, &head.headers, &head.extensions).await else {
-            return;
-        };
-        ctx.handle.of(user).watch()
-    } else {
-        ctx.handle.watch()
-    };
-    stream.send(WatchInput::Create(watch));
-    while let Some(WatchOutput::Created { .. }) = outputs.recv().await {}
-}
-
-fn encode(txn: &TxnRequest) -> Full<Bytes> {
-    let len = txn.encoded_len();
-    let mut message = Vec::with_capacity(large::PREFIX_BYTES + len);
-    message.put_u8(0);
-    message.put_u32(len as u32);
-    txn.encode(&mut message).expect("a vector has room");
-    message.into()
 }
 
 /// Returns the error in the headers or trailers of a response.

@@ -254,8 +254,8 @@ fn the_table_of_methods_is_the_schema() {
         .lines()
         .filter_map(|line| line.strip_prefix("rpc "))
         .filter_map(|line| line.split_once(' '))
-        // Its messages are counted as calls of Txn.
-        .filter(|(path, _)| *path != "/tenure.v1.Transactions/Run")
+        // The calls on these streams are counted instead.
+        .filter(|(path, _)| !["/tenure.v1.Calls/Multiplex", "/tenure.v1.Transactions/Run"].contains(path))
         .map(|(path, messages)| match messages.matches("stream ").count() {
             0 => (path, "unary"),
             1 => (path, "server"),

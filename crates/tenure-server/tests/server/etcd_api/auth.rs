@@ -14,6 +14,7 @@ use tenure_proto::etcdserverpb::kv_client::KvClient;
 use tenure_proto::etcdserverpb::lease_client::LeaseClient;
 use tenure_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tenure_proto::etcdserverpb::watch_client::WatchClient;
+use tenure_proto::leases::calls_client::CallsClient;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -23,6 +24,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
+use crate::multiplex::{Multiplex, after, status, with, write};
 use crate::served::{Served, check, op_put, op_range, put, put_of, then, within};
 use crate::transactions::{Run, WAIT_COUNT, change};
 
@@ -505,4 +507,36 @@ async fn each_transaction_on_a_stream_is_checked() {
     let revoke = pb::AuthUserRevokeRoleRequest { name: "ann".into(), role: "ann".into() };
     root.auth().user_revoke_role(revoke).await.expect("root may");
     check(run.ask(op_range("a"), None).await, Code::PermissionDenied, DENIED);
+}
+
+#[tokio::test]
+async fn each_multiplexed_call_is_checked_with_its_own_token() {
+    let served = with_users().await;
+    let root = User::log_in(&served, "root").await;
+    root.auth().auth_disable(pb::AuthDisableRequest {}).await.expect("root may");
+    let mut stream = Multiplex::open(&served).await;
+    status(&stream.ask(write("a")).await).expect("nobody must log in");
+    AuthClient::new(served.channel()).auth_enable(pb::AuthEnableRequest {}).await.expect("there is a root");
+    check(status(&stream.ask(write("a")).await), Code::InvalidArgument, EMPTY);
+
+    let ann = log_in(&served, "ann", "ann").await.expect("a login");
+    let root = log_in(&served, "root", "root").await.expect("a login");
+    status(&stream.ask(with("token", &root, write("b"))).await).expect("root may");
+    let denied = stream.ask(with("token", &ann, write("b"))).await;
+    check(status(&denied), Code::PermissionDenied, DENIED);
+    assert_eq!(denied.metadata[0].name, "tenure-missing-permission-bin");
+    // A wait would tell her when `c` changes.
+    within(async {
+        for _ in 0..WAIT_COUNT {
+            status(&stream.ask(with("token", &ann, after("c", write("a")))).await).expect("a put");
+        }
+    })
+    .await;
+
+    let client = CallsClient::new(served.channel());
+    let mut of_ann = Multiplex::open_with(client, &[("token", &ann)]).await.expect("a stream");
+    check(status(&of_ann.ask(with("token", &root, write("b"))).await), Code::PermissionDenied, DENIED);
+    let delete = pb::AuthUserDeleteRequest { name: "ann".into() };
+    User::with(&served, &root).auth().user_delete(delete).await.expect("root may");
+    check(status(&of_ann.ask(write("a")).await), Code::Unauthenticated, INVALID);
 }

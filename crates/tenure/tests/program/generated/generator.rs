@@ -6,6 +6,7 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 use tenure_client::{LeaseId, mvccpb::KeyValue};
+use tenure_proto::multiplex;
 
 use super::{
     fixture::Known,
@@ -42,13 +43,22 @@ pub struct Generator<'a> {
     known: &'a Known,
     /// Fields that agree on an existing key pass more checks.
     subject: KeyValue,
+    /// The method of the latest multiplexed call, which decides the type of its request.
+    multiplexed_method: &'static str,
 }
 
 impl<'a> Generator<'a> {
     pub fn new(seed: u64, style: Style, known: &'a Known) -> Generator<'a> {
         let (random, subject) = (Random(seed), KeyValue::default());
-        let mut new =
-            Generator { random, style, extreme_percent: 0, messages_left: MESSAGES_MAX, known, subject };
+        let mut new = Generator {
+            random,
+            style,
+            extreme_percent: 0,
+            messages_left: MESSAGES_MAX,
+            known,
+            subject,
+            multiplexed_method: multiplex::METHODS[0],
+        };
         new.subject = new.pick(&known.keys);
         if style == Style::Mixed {
             new.extreme_percent = new.pick(&[5, 15, 15, 40, 80]);
@@ -205,6 +215,12 @@ impl<'a> Generator<'a> {
                 }
                 page
             }
+            "method" => {
+                self.multiplexed_method = self.pick(multiplex::METHODS);
+                self.multiplexed_method.into()
+            }
+            "request" => self.nested(SCHEMA.request_of(self.multiplexed_method), 1).protobuf(),
+            "name" if owner.ends_with(".CallMetadata") => self.pick(multiplex::METADATA).into(),
             "range_end" => self.pick(&["\0", "l0", "m", "b"]).into(),
             "name" | "resource" if self.chance(70) => b"l".to_vec(),
             "key" if self.chance(if owner.ends_with("LeaderKey") { 90 } else { 40 }) => {
@@ -218,6 +234,7 @@ impl<'a> Generator<'a> {
         let KeyValue { create_revision, mod_revision, lease, .. } = self.subject;
         let revision = self.known.revision;
         match name {
+            "id" if owner.ends_with(".Call") => (MESSAGES_MAX - self.messages_left) as i128,
             "id" if owner.contains("Member") => self.pick(&self.known.members).into(),
             "memberid" | "targetid" => self.pick(&self.known.members).into(),
             "lease" if self.chance(60) => lease.into(),
@@ -238,7 +255,7 @@ impl<'a> Generator<'a> {
 
 /// Most requests without such a field are refused at once, and most that set all others contradict themselves.
 fn is_essential(field: &FieldDescriptorProto) -> bool {
-    let names = "key name user role password id ids lease rev ttl ttl_ms action alarm memberid targetid peerurls version";
+    let names = "key name user role password id ids lease rev ttl ttl_ms action alarm memberid targetid peerurls version method request";
     field.r#type() == Type::Message || names.split(' ').any(|name| field.name().eq_ignore_ascii_case(name))
 }
 

@@ -61,6 +61,10 @@ impl Schema {
         }
     }
 
+    pub fn request_of(&self, path: &str) -> &str {
+        &self.methods.iter().find(|method| method.path == path).expect("the method exists").request
+    }
+
     /// Each method with `false` for gRPC, and with `true` if the gateway has it.
     pub fn ways(&self) -> impl Iterator<Item = (&Method, bool)> {
         let both = self.methods.iter().flat_map(|method| [(method, false), (method, true)]);
