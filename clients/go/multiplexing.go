@@ -46,7 +46,8 @@ func (c *Client) newMultiplexer() *multiplex.Multiplexer {
 }
 
 // hasOnlyOwnHooks is false if the program has added credentials or a stats handler. gRPC runs them below all interceptors, so they would
-// miss multiplexed calls, which could then run as another user. gRPC has no API for this question. If its fields change, the result is false.
+// miss multiplexed calls, which could then run as another user. gRPC has no API for this question. If its fields change, the result
+// is false.
 func (c *Client) hasOnlyOwnHooks(conn *grpc.ClientConn) bool {
 	option := func(name string) reflect.Value {
 		value := reflect.ValueOf(conn).Elem()
