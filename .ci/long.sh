@@ -54,7 +54,7 @@ test_clusters() {
 # The tests of all commands again, with mutual TLS and a limited user. Stage `test` includes a sample.
 stage_secured() {
 	TENURE_TEST_SECURED=1 cargo test --locked --workspace --test program -- agent:: basics:: cluster::commands:: config:: leases:: \
-		locks:: services:: sessions:: situations:: supervisor:: --skip auth:: --skip cluster::locks::
+		busy_clients:: locks:: services:: sessions:: situations:: supervisor:: --skip auth:: --skip cluster::locks::
 }
 
 # Holders of locks whose clocks run at different rates. libfaketime changes only clocks that are read through libc, which

@@ -100,6 +100,8 @@ pub struct Client {
     pub(crate) has_write_ids: bool,
     /// See [`Client::for_releases`].
     is_for_releases: bool,
+    /// See [`Client::without_multiplexing`].
+    multiplexes: bool,
     /// Shared by the clients with the same endpoints and login.
     pub(crate) pending_children: Arc<PendingChildren>,
 }
@@ -224,6 +226,15 @@ impl Client {
         Client { is_for_releases: true, ..self.clone() }
     }
 
+    /// The same client, which sends each request as a gRPC call of its own. `TENURE_MULTIPLEX=0` does this for all clients of a process.
+    ///
+    /// By default, a busy client sends small requests on a shared stream, which takes less CPU time. It falls back to calls by itself, for
+    /// example with etcd. Turn the stream off if a proxy must see each call, to route, count or authorize it.
+    #[must_use]
+    pub fn without_multiplexing(&self) -> Client {
+        Client { multiplexes: false, ..self.clone() }
+    }
+
     /// The rules for a write that must not be applied twice.
     pub(crate) fn at_most_once(&self) -> Rules {
         Repeat::Never.with_id_if(self.has_write_ids)
@@ -281,6 +292,7 @@ impl Client {
             lease_secret: None,
             has_write_ids: false,
             is_for_releases: false,
+            multiplexes: environment::allows_multiplexing(),
             pending_children: Arc::default(),
         })
     }

@@ -11,7 +11,7 @@ use tenure_proto::etcdserverpb::{
     self as pb, compare, kv_client::KvClient, range_request::SortOrder, range_request::SortTarget,
     request_op, response_op,
 };
-use tenure_proto::mvccpb::KeyValue;
+use tenure_proto::{leases::CallWait, mvccpb::KeyValue};
 
 use crate::{
     channel::{CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules},
@@ -389,6 +389,8 @@ operation!(Get, pb::RangeRequest, RequestRange);
 operation!(Delete, pb::DeleteRangeRequest, RequestDeleteRange);
 operation!(Txn, pb::TxnRequest, RequestTxn);
 
+const TXN: &str = "/etcdserverpb.KV/Txn";
+
 fn kv(channel: CallChannel) -> KvClient<CallChannel> {
     KvClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -397,21 +399,13 @@ impl Client {
     /// Writes a key. If a member fails meanwhile, the outcome can be [unknown](ClientError::is_unknown). The client retries such a write
     /// only [with write IDs](Client::with_write_ids).
     pub async fn put(&self, put: Put) -> Result<pb::PutResponse, ClientError> {
-        self.unary(self.at_most_once(), |channel| {
-            let put = put.0.clone();
-            async move { kv(channel).put(put).await }
-        })
-        .await
+        self.unary(self.at_most_once(), |channel| channel.unary("/etcdserverpb.KV/Put", &put.0)).await
     }
 
     /// Reads keys. A missing key is no error: the response then has no `kvs`. If a member fails, the client retries within the request
     /// timeout.
     pub async fn get(&self, get: Get) -> Result<pb::RangeResponse, ClientError> {
-        self.unary(Repeat::Harmless, |channel| {
-            let get = get.0.clone();
-            async move { kv(channel).range(get).await }
-        })
-        .await
+        self.unary(Repeat::Harmless, |channel| channel.unary("/etcdserverpb.KV/Range", &get.0)).await
     }
 
     /// Like [`Client::get`], but `None` if the response is larger than `bytes_max`. The client then does not receive it, so that a range with
@@ -421,6 +415,7 @@ impl Client {
         get: Get,
         bytes_max: usize,
     ) -> Result<Option<pb::RangeResponse>, ClientError> {
+        // Not multiplexed, because only an ordinary call tells the size before the response arrives.
         let answer = self.unary(Repeat::Harmless, |channel| {
             let get = get.0.clone();
             async move { kv(channel).max_decoding_message_size(bytes_max).range(get).await }
@@ -433,11 +428,8 @@ impl Client {
 
     /// Deletes keys. A missing key is no error: the response tells how many were deleted. Retries are as for [`Client::put`].
     pub async fn delete(&self, delete: Delete) -> Result<pb::DeleteRangeResponse, ClientError> {
-        self.unary(self.at_most_once(), |channel| {
-            let delete = delete.0.clone();
-            async move { kv(channel).delete_range(delete).await }
-        })
-        .await
+        self.unary(self.at_most_once(), |channel| channel.unary("/etcdserverpb.KV/DeleteRange", &delete.0))
+            .await
     }
 
     /// Runs a transaction atomically. A false condition is no error, so check the field `succeeded` of the response.
@@ -457,11 +449,12 @@ impl Client {
     /// The rules apply if the transaction writes.
     pub(crate) async fn txn_by(&self, rules: Rules, txn: Txn) -> Result<pb::TxnResponse, ClientError> {
         let rules = if Txn::is_read_only(&txn.0) { Repeat::Harmless.into() } else { rules };
-        self.unary(rules, |channel| {
-            let txn = txn.0.clone();
-            async move { kv(channel).txn(txn).await }
-        })
-        .await
+        self.unary(rules, |channel| channel.unary(TXN, &txn.0)).await
+    }
+
+    /// Runs a transaction that only reads, once a key has changed or the wait has timed out. After `None`, the caller must use a watch.
+    pub(crate) async fn txn_after(&self, wait: CallWait, txn: Txn) -> Option<pb::TxnResponse> {
+        self.read_after(wait, TXN, &txn.0).await
     }
 
     /// Sends a transaction that may be applied several times. Also returns whether another attempt may have been applied, or may be later.
@@ -469,8 +462,7 @@ impl Client {
         let is_repeated = AtomicBool::new(false);
         let response = self.unary(Rules::HEDGED_WRITE, |channel| {
             is_repeated.fetch_or(channel.is_repeat, Ordering::Relaxed);
-            let txn = txn.0.clone();
-            async move { kv(channel).txn(txn).await }
+            channel.unary(TXN, &txn.0)
         });
         (response.await, is_repeated.into_inner())
     }

@@ -26,6 +26,7 @@
 //!
 //! * A client takes several endpoints, such as the [`default_endpoints`]. If a member fails, it connects to the next one. It retries reads,
 //!   and its writes for locks and caches. It repeats your own writes only [with write IDs](Client::with_write_ids).
+//! * A busy client sends locks and small requests on a shared stream, unless you [turn that off](Client::without_multiplexing).
 //! * Watches continue after a lost connection. If the revisions in between have been compacted, they fail ([`Watcher`]).
 //! * Leases are renewed in the background. The holder can rely on the [`Deadline`] without asking the server ([`KeepAlive`]).
 //! * Endpoints with `https:` use TLS. [`Tls`] has the settings for other CAs and client certificates.

@@ -225,7 +225,7 @@ impl LockRequest {
         }
         let slot = QueueSlot::take(&self.session, &self.names).await?.ok_or(LockError::Held)?;
         let claim = Claim::new(self.session.clone(), self.names, self.mode, slot);
-        let claim = claim.enter_if_free(self.value, entry_guard.permits).await?.ok_or(LockError::Held)?;
+        let mut claim = claim.enter_if_free(self.value, entry_guard.permits).await?.ok_or(LockError::Held)?;
         drop(entry_guard);
         match claim.is_first().await {
             Ok(true) => Ok(Lock(Arc::new(claim))),

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use crate::logs;
 use crate::member::Member;
 use crate::network::Network;
-use crate::network::grpc_proxy::GrpcProxy;
+use crate::network::grpc_proxy::{GrpcProxy, MultiplexRoute};
 use crate::network::links::Ports;
 use crate::scheduler::Process;
 use crate::wait::eventually;
@@ -103,8 +103,15 @@ impl TestCluster {
     }
 
     /// Starts a gRPC proxy that sends each call to the next member, even to a failed one. It removes these headers from requests.
+    /// If there are any, it lacks `Calls.Multiplex`, as etcd's proxy does. Otherwise, the headers could pass inside a stream.
     pub fn proxy(&self, host: &str, dropped_headers: &'static [&'static str]) {
-        let proxy = GrpcProxy::new(self.endpoints(host, self.members()), dropped_headers);
+        let route = if dropped_headers.is_empty() { MultiplexRoute::Passes } else { MultiplexRoute::Missing };
+        self.proxy_with(host, dropped_headers, route);
+    }
+
+    /// Like [`TestCluster::proxy`], with a choice of what happens to streams of calls.
+    pub fn proxy_with(&self, host: &str, dropped_headers: &'static [&'static str], route: MultiplexRoute) {
+        let proxy = GrpcProxy::new(self.endpoints(host, self.members()), dropped_headers, route);
         let (clients, connections) = mpsc::unbounded_channel();
         let ports = Ports { clients, peers: mpsc::unbounded_channel().0 };
         self.network.change(|links| drop(links.ports.insert(host.to_owned(), ports)));
@@ -138,6 +145,11 @@ impl TestCluster {
     /// How many connections of clients the members have accepted so far.
     pub fn connection_count(&self) -> usize {
         self.members.values().map(|member| member.connection_count.get()).sum()
+    }
+
+    /// How many streams of a host are open at the members, for a gRPC method that ends with this text.
+    pub fn stream_count(&self, host: &str, method: &str) -> usize {
+        self.with_host(host, |_| self.network.streams.count(host, method))
     }
 
     fn member(&self, name: &str) -> &Member {

@@ -34,6 +34,7 @@ pub use agent::TestAgent;
 pub use agent::http::{Events, Pending, Reply, Request};
 pub use cluster::admin::SMALL_QUOTA;
 pub use cluster::{LONG_TIMEOUT, TestCluster};
+pub use network::grpc_proxy::MultiplexRoute;
 pub use network::links::Firewall;
 pub use simulation::{simulate, simulate_seed};
 pub use wait::{Checked, eventually, eventually_within, in_time};

@@ -18,10 +18,19 @@ use clap::ValueEnum;
 pub use self::cli::main;
 use self::faults::Faults;
 use self::sabotage::Sabotage;
-use self::world::{Recipe, Shape, World};
+use self::world::{Recipe, Shape, World, pick};
+use crate::network::grpc_proxy::MultiplexRoute;
 
 /// How often the faults change in a run.
 const STEP_COUNT: usize = 12;
+
+const MULTIPLEX_ROUTES: [MultiplexRoute; 5] = [
+    MultiplexRoute::Passes,
+    MultiplexRoute::NamesProxy,
+    MultiplexRoute::Missing,
+    MultiplexRoute::Silent,
+    MultiplexRoute::LimitsBytes(1000),
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum RecipeName {
@@ -58,7 +67,7 @@ async fn run<R: Recipe>(sabotage: Option<Sabotage>) {
     }
     let mut world = World::start(Shape::random(), R::keys()).await;
     if R::TOLERATES_PROXY && rand::random_bool(0.3) {
-        world.use_proxy(&[]);
+        world.use_proxy(&[], pick(&MULTIPLEX_ROUTES));
     }
     let recipe = R::start(&world).await;
     recipe.check_progress(&world, world.hosts).await;

@@ -48,8 +48,8 @@ impl Token {
         Token { value: self.value.clone(), is_refused: AtomicBool::new(false) }
     }
 
-    pub fn add_to(&self, request: &mut Request<Body>) {
-        request.headers_mut().insert("token", self.value.clone());
+    pub fn header(&self) -> (&'static str, &HeaderValue) {
+        ("token", &self.value)
     }
 
     pub fn refuse(&self) {
@@ -85,8 +85,8 @@ impl Service<Request<Body>> for ClientChannel {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> ResponseFuture {
-        if let Some(token) = &self.token {
-            token.add_to(&mut request);
+        if let Some((name, value)) = self.token.as_deref().map(Token::header) {
+            request.headers_mut().insert(name, value.clone());
         }
         self.channel.call(request)
     }

@@ -1,9 +1,10 @@
 //! The address of a member: parses it, and opens connections to it.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use tonic::transport::{self, Channel};
 
+use super::call_channel::Backoff;
 use crate::{
     error::{ClientError, reason::root_cause},
     tls::Tls,
@@ -26,6 +27,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 pub struct Endpoint {
     /// The normal form, with scheme and port.
     pub name: String,
+    pub(super) multiplex_backoff: Arc<Backoff>,
     transport: transport::Endpoint,
     security: Security,
 }
@@ -66,7 +68,7 @@ impl Endpoint {
         if let Some(origin) = origin {
             transport = transport.origin(origin.parse().map_err(|_| refuse("it is not a URL"))?);
         }
-        Ok(Endpoint { name, transport, security })
+        Ok(Endpoint { name, multiplex_backoff: Arc::default(), transport, security })
     }
 
     pub fn uses_tls(&self) -> bool {
@@ -98,13 +100,19 @@ impl Endpoint {
         }
     }
 
-    async fn open(&self, transport: transport::Endpoint) -> Result<Channel, String> {
-        let opened = match &self.security {
-            Security::None => transport.connect().await,
-            Security::Tls(tls) => tls.connect(&transport).await,
-            Security::TlsUnix(tls, path) => tls.connect_unix(&transport, path).await,
-        };
-        opened.map_err(|error| root_cause(&error))
+    /// Not `async`, so that the HTTP/2 connection is compiled with this crate and its optimizations, not with each caller.
+    fn open(
+        &self,
+        transport: transport::Endpoint,
+    ) -> Pin<Box<dyn Future<Output = Result<Channel, String>> + Send + '_>> {
+        Box::pin(async move {
+            let opened = match &self.security {
+                Security::None => transport.connect().await,
+                Security::Tls(tls) => tls.connect(&transport).await,
+                Security::TlsUnix(tls, path) => tls.connect_unix(&transport, path).await,
+            };
+            opened.map_err(|error| root_cause(&error))
+        })
     }
 }
 

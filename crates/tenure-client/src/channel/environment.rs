@@ -1,4 +1,4 @@
-//! Reads the default endpoints from the environment variable `TENURE_ENDPOINTS`.
+//! Reads the environment variables `TENURE_ENDPOINTS` and `TENURE_MULTIPLEX`.
 
 use std::env;
 
@@ -13,6 +13,10 @@ use std::env;
 /// ```
 pub fn default_endpoints() -> Vec<String> {
     endpoints_in(&env::var_os("TENURE_ENDPOINTS").unwrap_or_default().to_string_lossy())
+}
+
+pub(super) fn allows_multiplexing() -> bool {
+    env::var_os("TENURE_MULTIPLEX").is_none_or(|value| value != "0")
 }
 
 fn endpoints_in(list: &str) -> Vec<String> {

@@ -113,12 +113,12 @@ impl Client {
         let is_silent = || link.channel.idle() >= REDIAL_HEDGE_DELAY_MIN / 2;
         loop {
             activity.silence(REDIAL_HEDGE_DELAY_MIN).await;
-            // Boxed, because most calls do not need this large future.
+            // Boxed, because most calls do not need these large futures.
             if is_silent()
                 && let Some(new) = Box::pin(self.spare(link.connection.index, Some(link))).await
                 && !Arc::ptr_eq(&new.connection, &link.connection)
             {
-                match time::timeout(self.shared.options.dial_timeout, new.ping()).await {
+                match Box::pin(time::timeout(self.shared.options.dial_timeout, new.ping())).await {
                     Ok(Ok(_)) if is_silent() => return self.prefer(&new),
                     Ok(Ok(_)) => {}
                     _ => new.connection.give_up(),

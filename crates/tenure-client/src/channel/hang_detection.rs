@@ -60,7 +60,8 @@ impl Client {
             let hangs = async {
                 activity.silence(silence).await;
                 let received_at = activity.received_at();
-                hangs(link, silence, &mut behind).await && activity.received_at() == received_at
+                // Boxed, because most calls do not need this large future.
+                Box::pin(hangs(link, silence, &mut behind)).await && activity.received_at() == received_at
             };
             tokio::select! {
                 biased;

@@ -16,7 +16,11 @@ use tenure_proto::{
 use tokio::{sync::watch, time};
 use tonic::{Response, Status, transport::Channel};
 
-use super::{call_channel::CallChannel, connection_pool::ConnectionPool, endpoint::Endpoint};
+use super::{
+    call_channel::{CallChannel, Multiplexer},
+    connection_pool::ConnectionPool,
+    endpoint::Endpoint,
+};
 use crate::error::{
     ClientError, Failure, Outcome, Reason,
     reason::{is_timeout, words},
@@ -37,6 +41,7 @@ pub(crate) struct Link {
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) pool: ConnectionPool,
+    pub(super) multiplexer: Arc<Multiplexer>,
     endpoint: String,
     /// The place of the endpoint in the client's list.
     pub(super) index: usize,
@@ -84,8 +89,11 @@ impl Link {
     }
 
     pub(super) fn new(channel: Channel, endpoint: &Endpoint, index: usize) -> Link {
+        let channel = CallChannel::new(channel);
+        let multiplexer = Multiplexer::new(channel.clone(), Arc::clone(&endpoint.multiplex_backoff));
         Link::on(Arc::new(Connection {
-            pool: ConnectionPool::new(CallChannel::new(channel)),
+            pool: ConnectionPool::new(channel),
+            multiplexer: Arc::new(multiplexer),
             endpoint: endpoint.name.clone(),
             index,
             has_answered: AtomicBool::new(false),

@@ -8,14 +8,15 @@ use std::{
     time::Duration,
 };
 
-use tenure_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use prost::Message;
+use tenure_proto::{etcdserverpb::maintenance_client::MaintenanceClient, leases::CallWait};
 use tokio::time::{self, Instant};
 use tonic::{Code, Response, Status, metadata::MetadataMap};
 
 use super::{
     Client,
     activity::Activity,
-    call_channel::CallChannel,
+    call_channel::{CallChannel, Multiplexer, STREAM_SILENCE_MAX},
     link::Link,
     retries::{Repeat, RetryDecision, Rules, is_limited},
     write_id::{KnownSupport, Support, WriteId},
@@ -57,6 +58,28 @@ impl Client {
         self.send(rules.into(), &attempt).await?;
         let response = response.lock().unwrap_or_else(PoisonError::into_inner).take();
         Ok(response.expect("an attempt has succeeded"))
+    }
+
+    /// Sends a read that the member delays until a key changes. It makes one attempt, and only on a stream. `None` for any failure.
+    pub(crate) async fn read_after<R: Message + Default>(
+        &self,
+        wait: CallWait,
+        method: &'static str,
+        request: &impl Message,
+    ) -> Option<R> {
+        // By then, a silent stream is closed, and does not get the next read of the caller.
+        let timeout = Duration::from_millis(wait.timeout_ms.into()) + STREAM_SILENCE_MAX;
+        let read = async {
+            let mut link = self.logged_in(self.current()?).await.ok()?;
+            link.channel.multiplexer = self.multiplexer(&link);
+            link.channel.fails_over = self.shared.endpoints.len() > 1;
+            link.channel.multiplexed(method, request, Some(wait)).await?.ok()
+        };
+        time::timeout(timeout, read).await.ok()?.map(Response::into_inner)
+    }
+
+    fn multiplexer(&self, link: &Link) -> Option<Arc<Multiplexer>> {
+        self.multiplexes.then(|| Arc::clone(&link.connection.multiplexer))
     }
 
     /// Neither generic nor `async`, so that the retries are compiled once, not for each method in each crate that calls it.
@@ -167,10 +190,14 @@ impl Call<'_> {
         channel.is_release = client.is_for_releases;
         channel.write_id.clone_from(&self.id);
         channel.activity = Some(Arc::clone(&activity));
+        channel.is_repeatable = self.rules.repeat != Repeat::Never || self.id.is_some();
         let mut attempt = || {
+            let mut channel = channel.clone();
             channel.is_repeat = self.lost_at.is_some() || self.sent_count > 0;
+            // The stream may be the reason for a repeat.
+            channel.multiplexer = client.multiplexer(link).filter(|_| !channel.is_repeat);
             self.sent_count += 1;
-            (self.attempt)(channel.clone())
+            (self.attempt)(channel)
         };
         let answer = if self.rules.is_hedged || self.id.is_some() {
             client.hedged(link, &activity, attempt, is_overloaded).await

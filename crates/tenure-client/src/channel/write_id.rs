@@ -12,7 +12,7 @@ use std::{
 use tenure_proto::etcdserverpb::StatusRequest;
 use tonic::{
     Request,
-    codegen::http::{HeaderMap, HeaderValue},
+    codegen::http::HeaderValue,
     metadata::{MetadataMap, MetadataValue},
 };
 
@@ -36,8 +36,8 @@ impl WriteId {
         WriteId { value: value.try_into().expect("digits and letters"), created_at: Moment::now() }
     }
 
-    pub(super) fn add_to(&self, headers: &mut HeaderMap) {
-        headers.insert("tenure-write-id", self.value.clone());
+    pub(super) fn header(&self) -> (&'static str, &HeaderValue) {
+        ("tenure-write-id", &self.value)
     }
 }
 

@@ -27,10 +27,14 @@ pub(crate) fn remember(missing: Option<String>) {
     *LAST.lock().unwrap_or_else(PoisonError::into_inner) = missing;
 }
 
-/// The server names only the first key that it has refused, and that is of no use, because it differs for each lease.
+/// The server names only the first key that it has refused. A key in a queue is of no use, because it differs for each lease.
 pub(crate) fn remember_for_locks(names: &[Bytes]) {
-    let queues: Vec<_> =
-        names.iter().map(|name| format!("{}/ --prefix", String::from_utf8_lossy(name))).collect();
+    let prefixes = names.iter().map(|name| format!("{}/", String::from_utf8_lossy(name)));
+    if last_missing_permission().is_some_and(|named| !prefixes.clone().any(|prefix| named.contains(&prefix)))
+    {
+        return;
+    }
+    let queues: Vec<_> = prefixes.map(|prefix| format!("{prefix} --prefix")).collect();
     remember(Some(format!("readwrite permission for {}", queues.join(" and "))));
 }
 

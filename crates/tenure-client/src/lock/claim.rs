@@ -1,12 +1,12 @@
 //! The lock protocol: enters the queue of a lock, waits for the lock, and leaves the queue.
 //!
 //! A *claim* is an entry in this queue: a key on the lease of a session, or on a child of that lease. Claims are ordered by create
-//! revision, which is also the fencing token. etcd's clients use the same keys, so all clients share one queue. A waiter reads the queue
-//! again when its own key or a key that blocks it changes, and every few seconds.
+//! revision, which is also the fencing token. etcd's clients use the same keys, so all clients share one queue.
 
 mod conversion;
+mod waiting;
 
-use std::{collections::HashSet, mem, ops::Range, time::Duration};
+use std::{mem, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::{
@@ -16,7 +16,7 @@ use tenure_proto::{
 use tokio::{runtime, task::JoinSet, time};
 
 use super::{
-    queue::{Mode, PERMITTED, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits},
+    queue::{Mode, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen},
     queue_slot::{QueueSlot, UseGuards},
     session::Session,
 };
@@ -33,8 +33,8 @@ use crate::{
 /// Pause before retrying a request that no member could answer.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a waiter reads its queue without an event. One that missed its turn would block the lock for all others.
-const READ_PAUSE_MS: Range<u64> = 4000..5000;
+/// With more names, the reads get a transaction of their own, because servers limit the number of operations.
+const ENTRY_READ_NAMES_MAX: usize = 8;
 
 /// Places in the queues for one or more names. One transaction creates all of them, so claims have the same order in all queues and never
 /// wait for each other. Dropping this value gives them up.
@@ -44,18 +44,10 @@ pub(crate) struct Claim {
     pub(crate) mode: Mode,
     /// The revision that created the keys. 0 until it is known.
     pub(crate) token: i64,
+    /// What was in the queues when it entered, until that is used.
+    entry_read: Option<Box<TxnResponse>>,
     slot: QueueSlot,
     in_use: UseGuards,
-}
-
-/// What a waiter waits for: a change to one of these keys, or to its own, after this revision.
-struct Blocker {
-    keys: HashSet<Bytes>,
-    /// Contains the keys.
-    range: KeyRange,
-    revision: i64,
-    /// The holder has chosen a later claim as the next holder.
-    is_passed_over: bool,
 }
 
 /// When a claim enters its queues.
@@ -67,7 +59,7 @@ enum Entry {
 
 /// The result of an attempt to enter.
 enum Attempt {
-    Entered { token: i64 },
+    Entered { token: i64, read: Option<Box<TxnResponse>> },
     Blocked,
     Again,
 }
@@ -80,7 +72,7 @@ impl Claim {
         mode: Mode,
         (slot, in_use): (QueueSlot, UseGuards),
     ) -> Claim {
-        Claim { session, names, mode, token: 0, slot, in_use }
+        Claim { session, names, mode, token: 0, entry_read: None, slot, in_use }
     }
 
     /// Goes to the end of the queues. If the session has unused places of this kind from an earlier process or request, it keeps them.
@@ -116,7 +108,15 @@ impl Claim {
         mode: Mode,
         token: i64,
     ) -> Claim {
-        Claim { session, names, mode, token, slot: QueueSlot::Inherited(lease), in_use: UseGuards::new() }
+        Claim {
+            session,
+            names,
+            mode,
+            token,
+            entry_read: None,
+            slot: QueueSlot::Inherited(lease),
+            in_use: UseGuards::new(),
+        }
     }
 
     pub(crate) fn is_inherited(&self) -> bool {
@@ -142,7 +142,8 @@ impl Claim {
                 self.expect_orphans();
             }
             match entered {
-                Ok(Attempt::Entered { token }) => {
+                Ok(Attempt::Entered { token, read }) => {
+                    self.entry_read = read;
                     self.token = token;
                     return Ok(self);
                 }
@@ -169,8 +170,11 @@ impl Claim {
     async fn try_enter(&self, value: &Bytes, entry: Entry) -> Result<Attempt, ClientError> {
         let client = self.session.client();
         let put = |key| Put::new(key, value.clone()).lease(self.lease());
+        // The reads come before the puts, so they find only the keys ahead.
+        let has_reads = self.names.len() <= ENTRY_READ_NAMES_MAX;
+        let reads = if has_reads { self.read_queues(0, 1) } else { Txn::new() };
         // A late copy of this request must not change a key that exists.
-        let mut txn = self.keys().fold(Txn::new(), |txn, key| {
+        let mut txn = self.keys().fold(reads, |txn, key| {
             txn.when(Compare::create_revision(key.clone()).equal(0))
                 .then(put(key.clone()))
                 .otherwise(Get::key(key))
@@ -194,7 +198,10 @@ impl Claim {
         let response = response?;
         if response.succeeded {
             self.session.used_tokens().created(revision(&response));
-            return Ok(Attempt::Entered { token: revision(&response) });
+            return Ok(Attempt::Entered {
+                token: revision(&response),
+                read: has_reads.then(|| Box::new(response)),
+            });
         }
         let existing: Vec<_> =
             (0..self.names.len()).filter_map(|at| records(&response, at).first()).collect();
@@ -219,7 +226,7 @@ impl Claim {
                     .then(put(kv.key.clone()))
             });
             let is_kept = client.txn_by(Rules::WRITE_WITH_ID, update).await?.succeeded;
-            return Ok(if is_kept { Attempt::Entered { token } } else { Attempt::Again });
+            return Ok(if is_kept { Attempt::Entered { token, read: None } } else { Attempt::Again });
         }
         let deletions = existing.iter().map(|kv| deletion(kv.key.clone(), kv.create_revision));
         client.hedged_txn(deletions.fold(Txn::new(), Txn::then)).await.0?;
@@ -235,129 +242,6 @@ impl Claim {
 
     fn keys(&self) -> impl Iterator<Item = Bytes> {
         self.names.iter().map(|name| claim_key(name, self.lease()))
-    }
-
-    /// Returns when this claim holds the lock. Fails if its key was deleted: it must never get the lock then.
-    pub(crate) async fn wait(&self) -> Result<(), Failure> {
-        let mut has_waited = false;
-        loop {
-            match self.blocker().await {
-                Ok(None) => break,
-                Ok(Some(Blocker { is_passed_over: true, .. })) => return Err(Failure::PassedOver),
-                Ok(Some(blocker)) => {
-                    has_waited = true;
-                    match self.changed(blocker).await {
-                        Err(error) if !error.is_transient() => return Err(error.into()),
-                        Err(_) => time::sleep(PAUSE).await,
-                        Ok(()) => {}
-                    }
-                }
-                Err(Failure::Client(error)) if error.is_transient() => time::sleep(PAUSE).await,
-                Err(failure) => return Err(failure),
-            }
-        }
-        // Waiters of older versions watch for this write. The permit does not depend on it, for example if the store is full.
-        if has_waited
-            && self.mode == Mode::Permits
-            && let Err(Failure::Gone) = self.set_value(PERMITTED.into()).await
-        {
-            return Err(Failure::Gone);
-        }
-        Ok(())
-    }
-
-    /// Whether this claim holds the lock now.
-    pub(crate) async fn is_first(&self) -> Result<bool, Failure> {
-        self.blocker().await.map(|blocker| blocker.is_none())
-    }
-
-    /// What this claim waits for, if anything.
-    async fn blocker(&self) -> Result<Option<Blocker>, Failure> {
-        let response = self.ahead().await?;
-        for (at, name) in self.names.iter().enumerate() {
-            let ahead: Vec<_> = records(&response, at).iter().filter(|key| is_in_queue(name, key)).collect();
-            let setting = records(&response, self.names.len() + at).first();
-            if let Some(other) = ahead.iter().find(|other| is_of_rw_mutex(name, &other.key)) {
-                return Err(Failure::RwMutex { key: other.key.clone() });
-            }
-            if let Some((keys, range)) = self.waits_for(name, &ahead, setting) {
-                let chosen = setting.filter(|_| self.is_exclusive()).and_then(number::<i64>);
-                let is_passed_over = chosen > Some(self.token);
-                return Ok(Some(Blocker { keys, range, revision: revision(&response), is_passed_over }));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Reads the older keys in the queue of each name, newest first. Then reads the *setting* of each name: the chosen next holder of an
-    /// exclusive lock, or the number of permits. An ephemeral semaphore has no setting.
-    async fn ahead(&self) -> Result<TxnResponse, Failure> {
-        // An exclusive claim needs only the key before it, unless that belongs to another lock.
-        if self.is_exclusive() {
-            let response = self.read_ahead(1).await?;
-            let mut names = self.names.iter().enumerate();
-            if names.all(|(at, name)| records(&response, at).iter().all(|key| is_in_queue(name, key))) {
-                return Ok(response);
-            }
-        }
-        self.read_ahead(0).await
-    }
-
-    /// A limit of 0 reads all older keys.
-    async fn read_ahead(&self, limit: i64) -> Result<TxnResponse, Failure> {
-        let ahead =
-            |name: &Bytes| by_age(name, SortOrder::Descend).created_until(self.token - 1).limit(limit);
-        let setting = |name: &Bytes| match self.mode {
-            Mode::Exclusive => Some(Get::key(key_of_chosen(name))),
-            Mode::Shared | Mode::Permits => Some(Get::key(name.clone())),
-            Mode::Ephemeral(_) => None,
-        };
-        let txn = self
-            .names
-            .iter()
-            .map(ahead)
-            .chain(self.names.iter().filter_map(setting))
-            .fold(Txn::new(), Txn::then);
-        self.if_claim_exists(txn).await
-    }
-
-    /// The keys of which one must change before this claim can hold the lock, and their range. `ahead` has the latest claim first.
-    fn waits_for(
-        &self,
-        name: &Bytes,
-        ahead: &[&KeyValue],
-        setting: Option<&KeyValue>,
-    ) -> Option<(HashSet<Bytes>, KeyRange)> {
-        if let Some(other) = ahead.iter().find(|other| self.is_exclusive() || Mode::of(other) != self.mode) {
-            return Some((HashSet::from([other.key.clone()]), KeyRange::one(other.key.clone())));
-        }
-        // These claims would take all permits, until one of them leaves or the number changes.
-        let nearest = ahead.get(..self.mode.holder_count_max(permits(setting)))?;
-        let keys = nearest.iter().map(|claim| claim.key.clone()).collect();
-        Some((keys, KeyRange::prefix(below(name))))
-    }
-
-    async fn changed(&self, blocker: Blocker) -> Result<(), ClientError> {
-        let Blocker { keys, range, revision, .. } = blocker;
-        tokio::select! {
-            changed = changed(self.session.client(), range, revision, |key| keys.contains(key)) => changed,
-            changed = self.own_key_changed(revision) => changed,
-            // The number of permits. One range with the claims would need permissions for other names, such as `NAME-2`.
-            changed = self.any_changed(self.names.to_vec(), revision), if self.mode == Mode::Permits => changed,
-            () = Box::pin(self.read_until_other(&keys)) => Ok(()),
-        }
-    }
-
-    /// Returns once a read does not show that this claim still waits for these keys.
-    async fn read_until_other(&self, keys: &HashSet<Bytes>) {
-        loop {
-            time::sleep(Duration::from_millis(rand::random_range(READ_PAUSE_MS))).await;
-            match self.blocker().await {
-                Ok(Some(blocker)) if blocker.keys == *keys && !blocker.is_passed_over => {}
-                Err(Failure::Client(error)) if error.is_transient() => {}
-                _ => return,
-            }
-        }
     }
 
     async fn own_key_changed(&self, revision: i64) -> Result<(), ClientError> {

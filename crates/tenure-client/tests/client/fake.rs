@@ -13,7 +13,7 @@ use tenure_client::etcdserverpb::{
     self as pb, auth_server, cluster_server, kv_server, lease_server, maintenance_server,
     watch_request::RequestUnion, watch_server,
 };
-use tenure_proto::leases::leases_server::LeasesServer;
+use tenure_proto::leases::{calls_server::CallsServer, leases_server::LeasesServer};
 use tokio::{
     runtime,
     sync::{mpsc, oneshot},
@@ -27,6 +27,7 @@ use tonic::{
 };
 
 mod auth;
+mod calls;
 mod cluster;
 mod leases;
 mod tls;
@@ -82,6 +83,7 @@ pub struct Script {
     pub changes: usize,
     pub table: Table,
     pub guard: Guard,
+    pub multiplexing: calls::Multiplexing,
 }
 
 #[derive(Clone)]
@@ -244,6 +246,7 @@ impl Fake {
             .add_service(watch_server::WatchServer::with_interceptor(member.clone(), guard()))
             .add_service(cluster_server::ClusterServer::with_interceptor(member.clone(), guard()))
             .add_service(maintenance_server::MaintenanceServer::new(member.clone()))
+            .add_service(CallsServer::new(member.clone()))
             .add_service(auth_server::AuthServer::new(member.clone()))
             .add_service(LeasesServer::with_interceptor(member.clone(), guard()));
         let counted = member.clone();

@@ -7,6 +7,7 @@ mod future_sizes;
 mod late_frames;
 mod leases;
 mod login;
+mod multiplexing;
 mod panics;
 mod pem;
 mod renewals;

@@ -3,6 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use tonic::Status;
+
 use super::TestCluster;
 use crate::member::disk::FSYNC_TIME;
 use crate::network::links::{Firewall, LinkFaults};
@@ -62,6 +64,14 @@ impl TestCluster {
     pub fn silence_stream(&self, host: &str, method: &str) -> bool {
         tracing::info!("silence a stream {method} of {host}");
         self.with_host(host, |_| self.network.streams.silence(host, method))
+    }
+
+    /// Ends all such streams of a host, also silent ones. Their status would tell an ordinary call that it is safe to repeat.
+    #[must_use = "it is false if the host has no such stream"]
+    pub fn cut_streams(&self, host: &str, method: &str) -> bool {
+        tracing::info!("cut the streams {method} of {host}");
+        let status = Status::unavailable("etcdserver: no leader");
+        self.with_host(host, |_| self.network.streams.cut(host, method, &status))
     }
 
     /// Ends all faults of the network that were caused for this host.

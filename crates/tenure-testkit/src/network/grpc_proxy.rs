@@ -4,7 +4,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use http_body_util::Limited;
 use hyper::body::Incoming;
+use hyper::header::{HeaderValue, VIA};
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, client, server};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -13,15 +15,34 @@ use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tonic::body::Body;
 
+/// What a proxy does with streams of `Calls.Multiplex`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MultiplexRoute {
+    Passes,
+    /// Adds the response header `via`.
+    NamesProxy,
+    /// Responds with an error page.
+    Missing,
+    /// Never responds.
+    Silent,
+    /// Resets a stream after this many bytes of requests.
+    LimitsBytes(usize),
+}
+
 pub(crate) struct GrpcProxy {
     endpoints: Vec<String>,
     dropped_headers: &'static [&'static str],
+    multiplex_route: MultiplexRoute,
     call_count: AtomicUsize,
 }
 
 impl GrpcProxy {
-    pub(crate) fn new(endpoints: Vec<String>, dropped_headers: &'static [&'static str]) -> Arc<GrpcProxy> {
-        Arc::new(GrpcProxy { endpoints, dropped_headers, call_count: AtomicUsize::new(0) })
+    pub(crate) fn new(
+        endpoints: Vec<String>,
+        dropped_headers: &'static [&'static str],
+        multiplex_route: MultiplexRoute,
+    ) -> Arc<GrpcProxy> {
+        Arc::new(GrpcProxy { endpoints, dropped_headers, multiplex_route, call_count: AtomicUsize::new(0) })
     }
 
     pub(crate) async fn serve(
@@ -42,6 +63,17 @@ impl GrpcProxy {
     }
 
     async fn forward(&self, mut request: Request<Incoming>) -> Option<Response<Body>> {
+        let mut route = MultiplexRoute::Passes;
+        if request.uri().path() == "/tenure.v1.Calls/Multiplex" {
+            route = self.multiplex_route;
+            tracing::info!(?route, "a stream of calls opens");
+        }
+        let bytes_max = match route {
+            MultiplexRoute::Passes | MultiplexRoute::NamesProxy => usize::MAX,
+            MultiplexRoute::LimitsBytes(bytes_max) => bytes_max,
+            MultiplexRoute::Missing => return None,
+            MultiplexRoute::Silent => std::future::pending().await,
+        };
         for name in self.dropped_headers {
             request.headers_mut().remove(*name);
         }
@@ -51,7 +83,12 @@ impl GrpcProxy {
         let (mut member, connection) =
             client::conn::http2::handshake(TokioExecutor::new(), socket).await.ok()?;
         tokio::spawn(connection);
-        Some(member.send_request(request).await.ok()?.map(Body::new))
+        let request = request.map(|body| Body::new(Limited::new(body, bytes_max)));
+        let mut response = member.send_request(request).await.ok()?;
+        if route == MultiplexRoute::NamesProxy {
+            response.headers_mut().insert(VIA, HeaderValue::from_static("2 proxy"));
+        }
+        Some(response.map(Body::new))
     }
 
     /// Real proxies differ in their status.

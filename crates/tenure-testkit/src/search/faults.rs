@@ -23,11 +23,13 @@ enum Fault {
     Delay,
     /// The stream stays silent, but its host counts as healthy again.
     SilenceStream,
+    /// A stream of calls goes silent, and is then cut.
+    CutCalls,
     ForgetConnections,
     Compact,
 }
 
-const ALL: [Fault; 12] = [
+const ALL: [Fault; 13] = [
     Fault::Kill,
     Fault::Pause,
     Fault::Partition,
@@ -38,6 +40,7 @@ const ALL: [Fault; 12] = [
     Fault::Disconnect,
     Fault::Delay,
     Fault::SilenceStream,
+    Fault::CutCalls,
     Fault::ForgetConnections,
     Fault::Compact,
 ];
@@ -76,6 +79,7 @@ impl Faults<'_> {
             Fault::Disconnect
             | Fault::Delay
             | Fault::SilenceStream
+            | Fault::CutCalls
             | Fault::ForgetConnections
             | Fault::Compact,
         ) = self.active.get(host)
@@ -112,7 +116,7 @@ impl Faults<'_> {
     fn victim(&self, fault: Fault) -> Host {
         match fault {
             Fault::CutLink | Fault::HangDisk | Fault::SlowDisk => pick(self.world.cluster.members()),
-            Fault::SilenceStream | Fault::ForgetConnections => pick(self.world.hosts),
+            Fault::SilenceStream | Fault::CutCalls | Fault::ForgetConnections => pick(self.world.hosts),
             _ => self.any_host(),
         }
     }
@@ -135,8 +139,9 @@ impl Faults<'_> {
             Fault::Disconnect => cluster.disconnect(host),
             Fault::Delay => cluster.delay(host, random_ms(10..3000)),
             Fault::SilenceStream => {
-                _ = cluster.silence_stream(host, pick(&["Watch", "KeepAlive", "Confirm"]))
+                _ = cluster.silence_stream(host, pick(&["Watch", "KeepAlive", "Confirm", "Multiplex"]))
             }
+            Fault::CutCalls => _ = cluster.silence_stream(host, "Multiplex"),
             Fault::ForgetConnections => {
                 cluster.forget_connections(host, pick(&[Firewall::Drops, Firewall::Resets]))
             }
@@ -155,6 +160,7 @@ impl Faults<'_> {
             Fault::Pause => cluster.resume(host),
             Fault::Partition | Fault::Refuse | Fault::CutLink | Fault::Delay => cluster.heal(host),
             Fault::HangDisk | Fault::SlowDisk => cluster.repair_disk(host),
+            Fault::CutCalls => _ = cluster.cut_streams(host, "Multiplex"),
             Fault::Disconnect | Fault::SilenceStream | Fault::ForgetConnections | Fault::Compact => {}
         }
     }

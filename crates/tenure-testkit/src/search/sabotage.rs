@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use super::world::{Recipe, Shape, World, sleep_ms};
 use crate::cluster::TestCluster;
+use crate::network::grpc_proxy::MultiplexRoute;
 use crate::os;
 
 /// A fault must strike while the host holds something.
@@ -32,7 +33,7 @@ impl Sabotage {
         }
         let mut world = World::start(Shape::SMALL, R::keys()).await;
         if self == Sabotage::DroppedIds {
-            world.use_proxy(&["tenure-write-id"]);
+            world.use_proxy(&["tenure-write-id"], MultiplexRoute::Missing);
         }
         world.extra_permits = usize::from(self == Sabotage::ExtraPermit);
         let recipe = R::start(&world).await;

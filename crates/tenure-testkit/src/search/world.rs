@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
 use rand::seq::{IndexedRandom, SliceRandom};
-use tenure_client::{Client, KeyRange, Login, Options};
+use tenure_client::{Client, KeyRange, LeaseId, Login, Options};
 use tokio::time::{Instant, sleep};
 
 use crate::agent::TestAgent;
 use crate::agent::http::{Reply, Request};
 use crate::cluster::TestCluster;
+use crate::network::grpc_proxy::MultiplexRoute;
 use crate::wait::{Checked, eventually_within};
 
 /// While a quorum works, each recipe makes progress within its TTL and this time. It covers an election, a request that times out on a
@@ -41,12 +44,18 @@ pub(super) struct Shape {
     host_count: usize,
     ttl: Duration,
     has_login: bool,
+    is_busy: bool,
 }
 
 impl Shape {
     /// The smallest setup in which hosts compete.
-    pub(super) const SMALL: Shape =
-        Shape { member_count: 1, host_count: 2, ttl: Duration::from_secs(4), has_login: false };
+    pub(super) const SMALL: Shape = Shape {
+        member_count: 1,
+        host_count: 2,
+        ttl: Duration::from_secs(4),
+        has_login: false,
+        is_busy: false,
+    };
 
     pub(super) fn random() -> Shape {
         Shape {
@@ -54,6 +63,7 @@ impl Shape {
             host_count: pick(&[1, 2, 3, 3]),
             ttl: Duration::from_secs(pick(&[4, 10])),
             has_login: rand::random_bool(0.3),
+            is_busy: rand::random(),
         }
     }
 }
@@ -66,6 +76,8 @@ pub(super) struct World {
     pub(super) ttl: Duration,
     /// Semaphores get this many more permits than the checks allow. Only a sabotage sets it.
     pub(super) extra_permits: usize,
+    /// Clients make further calls, so that they multiplex. Those could also reveal a failure that a recipe must find, so some runs have none.
+    pub(super) is_busy: bool,
     login: Option<Login>,
     /// What clients connect to.
     servers: &'static [Host],
@@ -82,15 +94,16 @@ impl World {
             hosts: &HOSTS[..shape.host_count],
             ttl: shape.ttl,
             extra_permits: 0,
+            is_busy: shape.is_busy,
             login,
         }
     }
 
     /// Later clients know only a proxy, which removes these headers.
-    pub(super) fn use_proxy(&mut self, dropped_headers: &'static [&'static str]) {
-        tracing::info!("the clients use a proxy");
+    pub(super) fn use_proxy(&mut self, dropped_headers: &'static [&'static str], route: MultiplexRoute) {
+        tracing::info!(?route, "the clients use a proxy");
         self.servers = &["proxy"];
-        self.cluster.proxy(self.servers[0], dropped_headers);
+        self.cluster.proxy_with(self.servers[0], dropped_headers, route);
     }
 
     /// Runs a program on a host. Each start has a new client.
@@ -100,7 +113,15 @@ impl World {
         program: impl Fn(Client) -> F + 'static,
     ) {
         let new_client = self.client_factory(host);
-        self.cluster.run(host, move || program(new_client()));
+        let is_busy = self.is_busy;
+        self.cluster.run(host, move || {
+            let client = new_client();
+            if is_busy {
+                join(program(client.clone()), keep_busy(client)).map(drop).left_future()
+            } else {
+                program(client).right_future()
+            }
+        });
     }
 
     pub(super) async fn agent(&self, host: Host) -> TestAgent {
@@ -135,6 +156,14 @@ impl World {
         tracing::info!("waiting until {what}");
         eventually_within(self.progress_time_max(), what, check).await;
         tracing::info!(took = ?started.elapsed(), "{what}");
+    }
+}
+
+/// Bursts open a stream of calls, and single calls keep it open.
+async fn keep_busy(client: Client) {
+    loop {
+        join_all((0..pick(&[1, 1, 8])).map(|_| client.time_to_live(LeaseId(1), false))).await;
+        sleep_ms(500..2100).await;
     }
 }
 

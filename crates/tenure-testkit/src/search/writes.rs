@@ -1,4 +1,4 @@
-//! Each host writes new keys with write IDs. The version of a key shows how often its write was applied.
+//! Each host writes new keys with write IDs, and in a busy run also without. The version of a key shows how often its write was applied.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -30,6 +30,11 @@ impl Recipe for Writes {
         let writes = Writes::default();
         for &host in world.hosts {
             let writes = writes.clone();
+            if world.is_busy {
+                // These writes may fail, so they need not make progress.
+                let plain = Writes { written: Rc::default(), ..writes.clone() };
+                world.run(host, move |client| plain.clone().run(host, client));
+            }
             world.run(host, move |client| writes.clone().run(host, client.with_write_ids()));
         }
         writes

@@ -2,6 +2,8 @@
 
 mod copies;
 mod links;
+mod multiplexed_locks;
+mod multiplexing;
 mod proxies;
 mod streams;
 mod writes;

@@ -8,6 +8,7 @@ mod audit;
 mod auth;
 mod basics;
 mod bench;
+mod busy_clients;
 mod certificates;
 mod cli;
 mod cluster;

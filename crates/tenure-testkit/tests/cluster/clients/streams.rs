@@ -71,6 +71,7 @@ fn a_waiter_finds_its_turn_by_reading_before_its_watches_resume() {
         let session = cluster.client("a").session("new").open().await.unwrap();
         let waiter = tokio::spawn(session.lock("db").acquire());
         sleep(SECOND).await;
+        assert_eq!(cluster.stream_count("a", "Watch"), 2);
         while cluster.silence_stream("a", "Watch") {}
         held.release().await.unwrap();
         drop(timeout(5 * SECOND, waiter).await.unwrap().unwrap().unwrap());
