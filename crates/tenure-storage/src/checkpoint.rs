@@ -30,10 +30,6 @@ const RETRY: Duration = Duration::from_millis(500);
 /// would cost more than merging them.
 const LEFT_BYTES_MAX: u64 = 256 << 10;
 
-/// A commit with more leases that have ended would delay the fsyncs of the log for too long. Each of them takes a row of its own, while
-/// renewals of a lease are merged into one.
-const ENDED_MAX: usize = 16_000;
-
 /// The number of full commits that may wait before writes are refused. A disk that keeps up has one that is being written and one that
 /// is being collected. The others are for short delays of the disk.
 const PENDING_COMMITS_MAX: u64 = 8;
@@ -41,6 +37,10 @@ const PENDING_COMMITS_MAX: u64 = 8;
 /// The number of full commits that may wait before entries from other members are refused too. It is higher, because a follower cannot
 /// refuse single writes.
 const HELD_COMMITS_MAX: u64 = 2 * PENDING_COMMITS_MAX;
+
+/// The rows of leases may reach the size of this many full commits before they cause one. Lease IDs are random, so even a commit of a
+/// few percent of the leases rewrites most pages of their table.
+const LEASE_COMMITS_MAX: u64 = PENDING_COMMITS_MAX / 2;
 
 /// How often in a row a commit is skipped that would mostly write renewed leases. A renewal takes a few bytes in the log, but a whole row here.
 const SKIPS_MAX: u32 = 5;
@@ -266,10 +266,7 @@ impl Worker {
                     let due = Instant::now() + self.interval;
                     self.due.get_or_insert(due);
                     // On a full disk, commits are repeated at their own interval.
-                    let is_full = self.merged.bytes().max(self.logged_merged) >= self.bytes_max
-                        || self.merged.ended_count() >= ENDED_MAX
-                        || self.large_bytes >= PIECE_BYTES;
-                    if is_full && !self.full {
+                    if self.has_full_commit() && !self.full {
                         self.commit_under_load();
                     }
                 }
@@ -306,6 +303,13 @@ impl Worker {
             }
             self.pending.store(self.merged.bytes(), Ordering::Relaxed);
         }
+    }
+
+    /// Whether so many changes wait that they are committed before the interval ends.
+    fn has_full_commit(&self) -> bool {
+        let lease_bytes = self.merged.lease_bytes();
+        let bytes = self.merged.bytes() - lease_bytes + lease_bytes / LEASE_COMMITS_MAX;
+        bytes.max(self.logged_merged) >= self.bytes_max || self.large_bytes >= PIECE_BYTES
     }
 
     /// Whether the rows of leases are larger than the log entries that a commit would replace.

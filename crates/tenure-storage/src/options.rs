@@ -16,7 +16,8 @@ pub struct StorageOptions {
     pub ballast_bytes: u64,
     /// How long a change waits until it is committed to the checkpoint. If most changes are renewals, they wait up to six times as long.
     pub checkpoint_interval: Duration,
-    /// The size of waiting changes, or of the log entries since the last commit, that causes an earlier commit.
+    /// The size of waiting changes, or of the log entries since the last commit, that causes an earlier commit. The rows of
+    /// leases count with a quarter of their size.
     pub checkpoint_bytes: u64,
     /// The address space for the checkpoint, and so its largest size. It gets at most half of `ulimit -v`.
     pub map_bytes: usize,

@@ -345,7 +345,23 @@ fn a_few_large_changes_are_committed_at_once() {
     let hours = Duration::from_secs(36_000);
     let options = StorageOptions { checkpoint_interval: hours, checkpoint_bytes: 1_000, ..options() };
     let (_, running) = open_with(dir.path(), &options).expect("the directory is new");
-    running.checkpoint(1, (1..=20).map(|id| lease_row(id, 1)).collect());
+    running.checkpoint(1, (2..=21).map(put).collect());
+}
+
+#[test]
+fn renewed_and_ended_leases_are_committed_in_large_batches() {
+    let dir = tempfile::tempdir().expect("a place for temporary files");
+    let hours = Duration::from_secs(36_000);
+    // This is the size of 32,768 rows.
+    let options = StorageOptions { checkpoint_interval: hours, checkpoint_bytes: 2 << 20, ..options() };
+    let (_, running) = open_with(dir.path(), &options).expect("the directory is new");
+    running.storage.checkpoint(checkpoint(1, (1..=40_000).map(|id| lease_row(id, 1)).collect()));
+    running.storage.checkpoint(checkpoint(2, (1..=20_000).map(Change::EndedGone).collect()));
+    running.storage.checkpoint(checkpoint(3, (40_001..=60_000).map(|id| lease_row(id, 1)).collect()));
+    running.wait(|input| {
+        assert!(!matches!(input, Input::Checkpointed { applied: 1 | 2 }), "the commit is too early");
+        matches!(input, Input::Checkpointed { .. })
+    });
 }
 
 #[test]
