@@ -100,7 +100,7 @@ def mixed(cluster, options):
     # Periodic compaction runs ten times per retention.
     history_mib = options.writes * min(options.seconds, 1.1 * options.retention_s) * PUT_BYTES / MIB
     data_mib = max(options.data_mib, history_mib)
-    require(memory_mib=3 * (1.45 * data_mib + 256) + options.connections / 10, disk_mib=3 * (1.3 * data_mib + 512))
+    require(memory_mib=3 * (1.3 * data_mib + 256) + options.connections / 10, disk_mib=3 * (1.4 * data_mib + 512))
     allow_files(options.connections + 1000)
     cluster.start(
         f"--quota-backend-bytes={options.quota_mib * MIB}",
@@ -116,7 +116,7 @@ def mixed(cluster, options):
     share = math.ceil(options.leases / options.connections)
     leases = share * options.connections
     generate("clients", leases * 3 / 10, f"--clients={options.connections}", f"--leases-per-client={share}", "--pipeline", "--goal=lost<=0")
-    # The grants take a third of the clients' warm-up. The warm-up of the other generators takes the rest.
+    # After the grants, all three generators warm up for about 6 s.
     cluster.wait_for_grants(leases)
     generate("put", options.writes, f"--rate={options.writes}", "--in-flight=510")
     generate("get", options.reads, f"--rate={options.reads}", "--keys=1000", "--in-flight=510")

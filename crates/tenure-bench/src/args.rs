@@ -95,8 +95,8 @@ pub struct Load {
 #[derive(Debug, Clone, Args)]
 pub struct Api {
     /// Use Tenure's Rust library for the first server. The server of --against still gets plain calls of etcd's API
-    #[arg(long)]
-    pub library: bool,
+    #[arg(id = "library", long = "library")]
+    pub uses_library: bool,
 }
 
 /// The option for a constant rate of requests.

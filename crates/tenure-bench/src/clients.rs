@@ -42,6 +42,8 @@ const POLL_PAUSE: Duration = Duration::from_millis(10);
 struct Seen {
     tally: RefCell<Tally>,
     lost: Cell<u64>,
+    /// The clients that do not have all their leases yet.
+    starting_count: Cell<u32>,
     progress: Rc<Progress>,
 }
 
@@ -54,7 +56,7 @@ struct Client {
     /// It takes the place of the stream.
     gateway: Option<Gateway>,
     /// With `--library`, it grants and renews the leases.
-    library: Option<tenure_client::Client>,
+    rust_client: Option<tenure_client::Client>,
     in_flight_max: usize,
     seen: Rc<Seen>,
 }
@@ -94,7 +96,8 @@ async fn run_together(
         progress.say(format!("connecting {} clients to {}", bench.clients, target.name));
         let tally = RefCell::new(Tally::new());
         let progress = Rc::clone(progress);
-        let of_target = Rc::new(Seen { tally, lost: Cell::new(0), progress });
+        let of_target =
+            Rc::new(Seen { tally, lost: Cell::new(0), starting_count: Cell::new(bench.clients), progress });
         for number in 0..bench.clients {
             clients.push(Client::connect(bench, target, number, &of_target).await?);
         }
@@ -112,6 +115,13 @@ async fn run_together(
         dues_ns.push(Rc::clone(&due_ns));
         running.spawn_local(client.hold(due_ns, period_ns, Rc::clone(&grants)));
     }
+    progress.say("granting the leases".to_owned());
+    while seen.iter().any(|seen| seen.starting_count.get() > 0) {
+        if let Some(ended) = running.try_join_next() {
+            ended??;
+        }
+        tokio::time::sleep(POLL_PAUSE).await;
+    }
     let mut observe = async |duration: Duration| {
         let end = period(duration, &dues_ns, bench.ttl);
         tokio::pin!(end);
@@ -124,7 +134,7 @@ async fn run_together(
         anyhow::Ok(seen.iter().map(|seen| seen.tally.replace(Tally::new())).collect::<Vec<Tally>>())
     };
     progress.say("warming up".to_owned());
-    let warm_up = observe(bench.ttl).await?;
+    let warm_up = observe(bench.ttl * 2 / 3).await?;
     targets.iter().zip(&warm_up).try_for_each(|(target, tally)| tally.ensure_answered(target))?;
     progress.say(format!("renewing for {} s", bench.duration.as_secs()));
     let measured = together(targets, observe(bench.duration)).await?;
@@ -192,7 +202,7 @@ async fn revoke(granted: Vec<(LeaseClient<ClientChannel>, Range<i64>)>) {
 
 impl Client {
     async fn connect(bench: &args::Clients, target: &Target, number: u32, seen: &Rc<Seen>) -> Result<Client> {
-        let library = target.library(number as usize).map(|shared| {
+        let library = target.pick_library(number as usize).map(|shared| {
             if bench.share_connections { shared.client.clone() } else { target.new_client(number as usize) }
         });
         let lease = if bench.share_connections || bench.http || library.is_some() {
@@ -209,7 +219,7 @@ impl Client {
             stream: None,
             stream_per_renewal: bench.stream_per_renewal,
             gateway: server.map(|server| Gateway::new(server, number, !bench.connection_per_renewal)),
-            library,
+            rust_client: library,
             in_flight_max: if bench.pipeline { bench.leases_per_client as usize } else { 1 },
             seen: Rc::clone(seen),
         })
@@ -218,17 +228,22 @@ impl Client {
     /// Grants the leases at `due_ns`, and renews them until all are lost. Like etcd's client, it sends the first renewal at once.
     async fn hold(mut self, due_ns: Rc<Cell<u64>>, period_ns: u64, grants: Rc<Semaphore>) -> Result<()> {
         clock::sleep_until(due_ns.get()).await;
-        if let Some(library) = &self.library {
+        if let Some(library) = &self.rust_client {
             // Only the library knows when a renewal is due.
             due_ns.set(u64::MAX);
             return Box::pin(self.hold_with(library, &grants)).await;
         }
         let mut held: Vec<i64> = self.ids.clone().collect();
+        // With a permit for each grant, the first lease could expire while the client waits for the other permits.
+        let permit = grants.acquire().await?;
         for &id in &held {
-            let _permit = grants.acquire().await?;
             let request = LeaseGrantRequest { ttl: whole_seconds(self.ttl), id };
             self.lease.lease_grant(request).await.context("cannot grant a lease")?;
         }
+        drop(permit);
+        self.seen.starting_count.update(|count| count - 1);
+        // No renewals were due before the grants.
+        due_ns.update(|due_ns| due_ns + clock::now_ns().saturating_sub(due_ns) / period_ns * period_ns);
         while !held.is_empty() {
             for ids in std::mem::take(&mut held).chunks(self.in_flight_max) {
                 held.extend(self.keep(ids).await);
@@ -292,6 +307,7 @@ impl Client {
             let granted = library.grant_lease(lease).await.context("cannot grant a lease")?;
             counting.spawn_local(count_renewals(library.hold(&granted, None), Rc::clone(&self.seen)));
         }
+        self.seen.starting_count.update(|count| count - 1);
         counting.join_all().await;
         Ok(())
     }

@@ -114,7 +114,7 @@ impl Bench {
             | Bench::Get(args::Get { api, .. })
             | Bench::Txn(args::Txn { api, .. })
             | Bench::Lock(args::Lock { api, .. })
-            | Bench::Clients(args::Clients { api, .. }) => api.library,
+            | Bench::Clients(args::Clients { api, .. }) => api.uses_library,
             _ => false,
         }
     }

@@ -132,7 +132,7 @@ impl Target {
     }
 
     /// `None` if this server gets plain calls. Callers are distributed over the connections by number.
-    pub fn library(&self, number: usize) -> Option<&Library> {
+    pub fn pick_library(&self, number: usize) -> Option<&Library> {
         self.libraries.get(number % self.channels.len())
     }
 

@@ -91,7 +91,7 @@ struct Caller {
 impl Caller {
     async fn call(&mut self, number: u64) -> Result<()> {
         let key = |number| self.target.key(FAMILY, number);
-        match (self.target.library(self.number), &*self.call) {
+        match (self.target.pick_library(self.number), &*self.call) {
             (Some(library), Call::Put { keys, value }) => {
                 library.put(key(number % keys), value.clone()).await
             }
