@@ -21,6 +21,7 @@ mod panic_report;
 pub(crate) mod pressure;
 pub(crate) mod published_status;
 pub(crate) mod to_loop;
+mod watch_streams;
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
@@ -29,15 +30,15 @@ use std::time::{Duration, Instant};
 
 use rustc_hash::FxHasher;
 use tenure_mailbox::{Pause, Turns};
-use tenure_replica::effect::{Answer, CacheWait, Failure, Header, WatchOutput};
-use tenure_replica::ids::{StreamId, Ticket};
+use tenure_replica::effect::{Answer, CacheWait, Failure, Header};
+use tenure_replica::ids::Ticket;
 use tenure_replica::input::WatchInput;
 use tenure_replica::{Doze, Effect, Input, Lag, Replica};
 use tenure_state::applied::AuthSettings;
 use tenure_state::command::Alarm;
 use tenure_state::ids::Nanos;
 use tenure_state::{Denial, Need};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use self::auth_settings::SharedAuthSettings;
 use self::io::Io;
@@ -46,7 +47,8 @@ use self::members::MembersSender;
 use self::memory_gauge::MemoryGauge;
 use self::missing_permission::MissingPermission;
 use self::published_status::PublishedStatus;
-use self::to_loop::{Delivery, LoopResponse, ReplyQueue, ToLoop};
+use self::to_loop::{Deliveries, Delivery, LoopResponse, ReplyQueue, ToLoop};
+use self::watch_streams::WatchStreams;
 use crate::clock::{self, Monotonic};
 use crate::telemetry::clients::Clients;
 use crate::telemetry::clients::leases::LeaseOwners;
@@ -61,7 +63,6 @@ const TURN_INPUTS_MAX: usize = 2048;
 const DATE_EVERY: Nanos = Nanos::from_secs(10);
 
 type ByTicket<V> = HashMap<Ticket, V, BuildHasherDefault<FxHasher>>;
-type ByStream<V> = HashMap<StreamId, V, BuildHasherDefault<FxHasher>>;
 
 /// The state that the loop owns.
 pub(crate) struct Driver<I> {
@@ -104,9 +105,8 @@ struct Waiting {
 struct Running<I> {
     driver: Driver<I>,
     waiting: ByTicket<Waiting>,
-    /// The answers of this turn, grouped by the thread that they go to. There are only as many groups as serving threads.
-    deliveries: Vec<(Option<ReplyQueue>, Vec<Delivery>)>,
-    streams: ByStream<mpsc::UnboundedSender<WatchOutput>>,
+    answers: Deliveries,
+    streams: WatchStreams,
     inputs: Vec<Input>,
     lease_log: LeaseLog,
     lease_owners: LeaseOwners,
@@ -123,8 +123,8 @@ impl<I: Io> Driver<I> {
         Box::new(Running {
             driver: self,
             waiting: HashMap::default(),
-            deliveries: Vec::new(),
-            streams: HashMap::default(),
+            answers: Deliveries::default(),
+            streams: WatchStreams::default(),
             inputs: Vec::new(),
             lease_log: LeaseLog::default(),
             lease_owners: LeaseOwners::default(),
@@ -154,7 +154,7 @@ impl<I: Io> Turns<ToLoop> for Running<I> {
         panic_report::abort_on_panic(self.driver.replica.applying(), || {
             // Dropping the channels tells all waiting requests that there will be no answer.
             self.waiting.clear();
-            self.streams.clear();
+            self.streams = WatchStreams::default();
             self.driver.io.stop();
         });
     }
@@ -190,7 +190,8 @@ impl<I: Io> Running<I> {
             }
         }
         self.driver.io.flush_messages();
-        self.deliver();
+        self.streams.flush();
+        self.answers.flush();
         self.count_leases();
         self.measure(started.elapsed(), applied);
     }
@@ -299,7 +300,7 @@ impl<I: Io> Running<I> {
             }
             ToLoop::Tell(input) => {
                 match &input {
-                    Input::Watch { stream, request: WatchInput::Close } => drop(self.streams.remove(stream)),
+                    Input::Watch { stream, request: WatchInput::Close } => self.streams.close(*stream),
                     Input::Forget { ticket } => drop(self.waiting.remove(ticket)),
                     _ => {}
                 }
@@ -323,8 +324,12 @@ impl<I: Io> Running<I> {
                     self.halt(why);
                 }
             }
-            ToLoop::OpenWatch { stream, outputs } => {
-                self.streams.insert(stream, outputs);
+            ToLoop::OpenWatch { stream, outputs, reply_queue } => {
+                self.streams.open(stream, outputs, reply_queue)
+            }
+            ToLoop::Credit { stream, read } => {
+                let input = |(id, bytes)| Input::Watch { stream, request: WatchInput::Credit { id, bytes } };
+                self.inputs.extend(read.into_iter().map(input));
             }
             ToLoop::Stop => self.stopping = true,
         }
@@ -334,12 +339,7 @@ impl<I: Io> Running<I> {
         match effect {
             Effect::Append(append) => self.driver.io.append(append),
             Effect::Answer { ticket, header, answer } => self.answer(ticket, header, answer),
-            Effect::Watch { stream, output } => {
-                if let Some(outputs) = self.streams.get(&stream) {
-                    // If the stream is closed, its `Close` will follow.
-                    let _ = outputs.send(output);
-                }
-            }
+            Effect::Watch { stream, output } => self.streams.push(stream, output),
             Effect::Checkpoint(checkpoint) => self.driver.io.checkpoint(checkpoint),
             Effect::FetchValues { fetcher, records } => self.driver.io.fetch_values(fetcher, records),
             Effect::KeepValues(departed) => self.driver.io.keep_values(departed),
@@ -439,25 +439,7 @@ impl<I: Io> Running<I> {
             return;
         };
         let answered = answer.map(|answer| (header, answer));
-        let delivery = (waiting, LoopResponse { answered, cache_wait });
-        let same = |other: &Option<ReplyQueue>| match (other, &reply_queue) {
-            (Some(other), Some(reply_queue)) => other.is(reply_queue),
-            (None, None) => true,
-            _ => false,
-        };
-        match self.deliveries.iter_mut().find(|(other, _)| same(other)) {
-            Some((_, batch)) => batch.push(delivery),
-            None => self.deliveries.push((reply_queue, vec![delivery])),
-        }
-    }
-
-    /// Called after the turn, so that each thread is woken only once.
-    fn deliver(&mut self) {
-        for (reply_queue, batch) in self.deliveries.drain(..) {
-            match reply_queue {
-                Some(reply_queue) => reply_queue.send(batch),
-                None => to_loop::deliver(batch),
-            }
-        }
+        self.answers
+            .push(reply_queue.as_ref(), Delivery::Answer(waiting, LoopResponse { answered, cache_wait }));
     }
 }

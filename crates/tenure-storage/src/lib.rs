@@ -32,6 +32,7 @@ pub mod inspect;
 mod label;
 mod load;
 mod log;
+mod open_segment;
 mod options;
 mod os;
 mod reserve;

@@ -5,9 +5,7 @@
 //! A failed write or sync ends the process, because the content of the disk is unknown after it: a second fsync can succeed
 //! without having written the data. Only on a full disk does the log wait for space, as nothing was acknowledged yet.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -21,7 +19,8 @@ use tenure_replica::wal::{Restart, WalOp, Writer};
 
 use crate::datadir::{DataDir, DirError};
 use crate::dir::Dir;
-use crate::files::{abort, fill, is_full};
+use crate::files::{abort, is_full};
+use crate::open_segment::OpenSegment;
 use crate::options::{StorageOptions, Tell, Timings};
 use crate::reserve::{self, Reserve};
 use crate::segments;
@@ -64,7 +63,15 @@ impl Log {
         // Needs no limit here: Raft limits the uncommitted entries, and all of them may wait.
         let (to_thread, mut messages) = mailbox();
         let bytes = Arc::new(AtomicU64::new(0));
-        let mut worker = Worker { open, dir, reserve, tell, timings, bytes: Arc::clone(&bytes) };
+        let mut worker = Worker {
+            open,
+            dir,
+            reserve,
+            tell,
+            timings,
+            direct_write: Duration::ZERO,
+            bytes: Arc::clone(&bytes),
+        };
         let thread = std::thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || worker.run(&mut messages))
@@ -96,7 +103,7 @@ impl Drop for Log {
 /// The log with its last segment open.
 pub(crate) struct OpenLog {
     dir: Dir,
-    file: File,
+    file: OpenSegment,
     writer: Writer,
     sync: bool,
 }
@@ -106,11 +113,9 @@ pub(crate) fn open(log: &Dir, restart: Restart, options: &StorageOptions) -> io:
     let Restart { segment, capacity, image, writer } = restart;
     let sync = !options.unsafe_no_fsync;
     let unnamed = reserve::find_spare(log, capacity)?.unwrap_or_else(|| reserve::UNNAMED_SEGMENT.to_owned());
-    let file = log.open_or_create(&unnamed)?;
+    let mut file = OpenSegment::new(log.open_or_create(&unnamed)?, capacity, sync);
     // An incomplete file would keep the disk full.
-    file.write_all_at(&image, 0)
-        .and_then(|()| fill(&file, capacity))
-        .inspect_err(|_| _ = log.remove(&unnamed))?;
+    file.append(&image, 0).and_then(|()| file.fill(capacity)).inspect_err(|_| _ = log.remove(&unnamed))?;
     if sync {
         file.sync_all()?;
     }
@@ -127,6 +132,8 @@ struct Worker {
     reserve: Arc<Reserve>,
     tell: Tell,
     timings: Arc<Timings>,
+    /// How long the last write waited for the disk. It counts as part of the sync, because alerts for slow disks watch only that.
+    direct_write: Duration,
     bytes: Arc<AtomicU64>,
 }
 
@@ -148,6 +155,7 @@ impl Worker {
                 }
                 Err(end) => {
                     if !idle && let Some(op) = self.open.writer.idle() {
+                        self.open.file.rest();
                         self.execute(&op);
                     }
                     idle = true;
@@ -207,10 +215,16 @@ impl Worker {
         let started = Instant::now();
         match op {
             WalOp::Write { segment, offset, bytes } => {
-                let file = &self.open.file;
+                let file = &mut self.open.file;
                 let path = segments::path(self.open.dir.path(), *segment);
-                self.retry_while_full("cannot write to the log", &path, || file.write_all_at(bytes, *offset));
-                (self.timings.wal_write)(started.elapsed());
+                retry_while_full(&self.reserve, "cannot write to the log", &path, || {
+                    file.append(bytes, *offset)
+                });
+                let took = started.elapsed();
+                if file.is_direct() {
+                    self.direct_write = took;
+                }
+                (self.timings.wal_write)(took);
                 (self.timings.wal_written)(bytes.len() as u64);
             }
             WalOp::Sync { segment } => {
@@ -220,7 +234,7 @@ impl Worker {
                     let path = segments::path(self.open.dir.path(), *segment);
                     abort("cannot sync the log", &path, &error);
                 }
-                (self.timings.wal_fsync)(started.elapsed());
+                (self.timings.wal_fsync)(std::mem::take(&mut self.direct_write) + started.elapsed());
             }
             WalOp::NewSegment { segment, capacity, head } => {
                 self.open.file = self.new_segment(*segment, *capacity, head);
@@ -228,20 +242,23 @@ impl Worker {
         }
     }
 
-    fn new_segment(&self, segment: u64, capacity: u64, head: &[u8]) -> File {
+    fn new_segment(&self, segment: u64, capacity: u64, head: &[u8]) -> OpenSegment {
         let dir = &self.open.dir;
         let path = segments::path(dir.path(), segment);
         let (file, unnamed) = self.reserve.take().unwrap_or_else(|| {
             let unnamed = reserve::UNNAMED_SEGMENT;
-            let file =
-                self.retry_while_full("cannot create a log segment", &dir.path().join(unnamed), || {
-                    dir.create(unnamed)
-                });
+            let file = retry_while_full(
+                &self.reserve,
+                "cannot create a log segment",
+                &dir.path().join(unnamed),
+                || dir.create(unnamed),
+            );
             (file, unnamed.to_owned())
         });
-        self.retry_while_full("cannot prepare a log segment", &dir.path().join(&unnamed), || {
-            fill(&file, capacity)?;
-            file.write_all_at(head, 0)
+        let mut file = OpenSegment::new(file, capacity, self.open.sync);
+        retry_while_full(&self.reserve, "cannot prepare a log segment", &dir.path().join(&unnamed), || {
+            file.fill(capacity)?;
+            file.append(head, 0)
         });
         let named = (|| {
             if self.open.sync {
@@ -274,20 +291,25 @@ impl Worker {
             Err(error) => abort("cannot record a log segment in", dir.root(), &error),
         }
     }
+}
 
-    /// Repeats an operation while the disk is full, up to a limit. This is safe, as nothing that depends on it was acknowledged. Any
-    /// other error ends the process.
-    fn retry_while_full<T>(&self, what: &str, path: &Path, mut attempt: impl FnMut() -> io::Result<T>) -> T {
-        let started = Instant::now();
-        loop {
-            match attempt() {
-                Ok(done) => return done,
-                Err(error) if is_full(&error) && started.elapsed() < FULL_MAX => {
-                    self.reserve.give_up_ballast();
-                    std::thread::sleep(FULL_RETRY);
-                }
-                Err(error) => abort(what, path, &error),
+/// Repeats an operation while the disk is full, up to a limit. This is safe, as nothing that depends on it was acknowledged. Any
+/// other error ends the process.
+fn retry_while_full<T>(
+    reserve: &Reserve,
+    what: &str,
+    path: &Path,
+    mut attempt: impl FnMut() -> io::Result<T>,
+) -> T {
+    let started = Instant::now();
+    loop {
+        match attempt() {
+            Ok(done) => return done,
+            Err(error) if is_full(&error) && started.elapsed() < FULL_MAX => {
+                reserve.give_up_ballast();
+                std::thread::sleep(FULL_RETRY);
             }
+            Err(error) => abort(what, path, &error),
         }
     }
 }

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant};
 use tenure_replica::Input;
 
 use crate::dir::Dir;
-use crate::files::{abort, allocate, fill, ignore_missing, is_broken, is_full};
+use crate::files::{abort, allocate, ignore_missing, is_broken, is_full};
+use crate::open_segment::OpenSegment;
 use crate::options::{StorageOptions, Tell};
 use crate::segments;
 
@@ -276,7 +277,7 @@ impl Reserve {
             }
             Task::Ballast => {
                 self.create(&self.root, BALLAST, self.ballast_bytes, |file| {
-                    allocate(file, self.ballast_bytes)
+                    allocate(&file, self.ballast_bytes).map(|()| file)
                 })?;
                 Ok(Made::Ballast)
             }
@@ -305,14 +306,15 @@ impl Reserve {
 
     /// Fills a file with zeros, piece by piece. After each piece, it waits for as long as the piece took, so that the log, which is on
     /// the same disk, does not wait for the whole file.
-    fn fill_gently(&self, file: &File) -> io::Result<()> {
+    fn fill_gently(&self, file: File) -> io::Result<File> {
+        let mut file = OpenSegment::new(file, self.segment_bytes, self.sync);
         let mut filled = 0;
         loop {
             let begun = Instant::now();
             filled = (filled + PIECE_BYTES).min(self.segment_bytes);
-            fill(file, filled)?;
+            file.fill(filled)?;
             if filled == self.segment_bytes {
-                return Ok(());
+                return Ok(file.into_file());
             }
             if self.sync {
                 file.sync_data()?;
@@ -330,7 +332,7 @@ impl Reserve {
         dir: &Dir,
         name: &str,
         bytes: u64,
-        write: impl FnOnce(&File) -> io::Result<()>,
+        write: impl FnOnce(File) -> io::Result<File>,
     ) -> io::Result<File> {
         if self.log.free_bytes()? < bytes {
             // Checked first, as otherwise a full disk would be filled and emptied every second.
@@ -338,8 +340,7 @@ impl Reserve {
         }
         let unfinished = unfinished_name(name);
         let made = (|| {
-            let file = dir.create(&unfinished)?;
-            write(&file)?;
+            let file = write(dir.create(&unfinished)?)?;
             if self.sync {
                 file.sync_all()?;
             }

@@ -126,8 +126,18 @@ impl Storage for Log {
         assert!(high <= self.last() + 1, "Raft asks only for entries that it was given");
         let from = (low - self.before.0 - 1) as usize;
         let to = (high - self.before.0 - 1) as usize;
-        let mut entries: Vec<RaftEntry> = self.entries.range(from..to).cloned().collect();
-        raft::util::limit_size(&mut entries, max_size.into());
+        let max_size = max_size.into();
+        // For each message to a follower that is behind, Raft asks for the whole rest of the log. Only the entries that may fit are copied.
+        let mut entries = Vec::new();
+        let mut data_bytes = 0;
+        for entry in self.entries.range(from..to) {
+            entries.push(entry.clone());
+            data_bytes += entry.data.len() as u64;
+            if max_size.is_some_and(|max| data_bytes > max) {
+                break;
+            }
+        }
+        raft::util::limit_size(&mut entries, max_size);
         Ok(entries)
     }
 
@@ -162,5 +172,22 @@ impl Storage for Log {
             return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
         Ok(snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limited_read_does_not_copy_the_rest_of_the_log() {
+        let entry = |index| LogEntry { term: 1, index, data: vec![0; 100].into(), ..LogEntry::default() };
+        let log =
+            Log::new(HardState::default(), Membership::default(), 0, 0, (1..=1000).map(entry).collect());
+        for (max_size, count) in [(Some(0), 1), (Some(300), 2), (Some(350), 3), (None, 1000)] {
+            let entries = log.entries(1, 1001, max_size, GetEntriesContext::empty(false)).unwrap();
+            assert_eq!(entries.len(), count);
+            assert!(entries.capacity() <= 10 * count);
+        }
     }
 }

@@ -90,7 +90,7 @@ pub(super) fn encode(out: &mut Vec<u8>, seed: u64, offset: u64, prev_synced: u64
     let offset = offset.to_le_bytes();
     let frame = &out[start..];
     let frame_crc = crc32c(&[&seed, &offset, frame]);
-    let crc = crc32c(&[&seed, &offset, frame, payload]);
+    let crc = crc32c::crc32c_append(frame_crc, payload);
     out.extend_from_slice(&crc.to_le_bytes());
     out.extend_from_slice(&frame_crc.to_le_bytes());
     out.extend_from_slice(payload);

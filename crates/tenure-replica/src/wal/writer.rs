@@ -113,7 +113,9 @@ impl Restart {
 impl Writer {
     /// The operations that make these batches durable: one write and one sync, unless a segment ends.
     pub fn append<'a>(&mut self, batches: impl IntoIterator<Item = &'a Append>) -> Vec<WalOp> {
-        let mut out = Pending { ops: Vec::new(), start: self.offset, bytes: Vec::new() };
+        let batches: Vec<&Append> = batches.into_iter().collect();
+        let bytes = Vec::with_capacity(batches.iter().copied().map(size_max).sum());
+        let mut out = Pending { ops: Vec::new(), start: self.offset, bytes };
         for batch in batches {
             for entry in &batch.entries {
                 self.put(&mut out, BodyRef::Entry(entry));
@@ -216,6 +218,12 @@ impl Writer {
         out.start = self.offset;
         out.ops.push(WalOp::NewSegment { segment: self.number, capacity: self.capacity, head });
     }
+}
+
+/// The size of the records of a batch, if it has a new vote.
+fn size_max(batch: &Append) -> usize {
+    let entries: usize = batch.entries.iter().map(|entry| BodyRef::Entry(entry).size()).sum();
+    entries + batch.hard_state.map_or(0, |state| 2 * BodyRef::HardState(state).size())
 }
 
 /// Encoded records that are not in an operation yet.

@@ -6,6 +6,7 @@ mod leases;
 mod renew;
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -389,7 +390,10 @@ impl Handle {
         // Bounded by the hub: it sends no more to a watch than its credit.
         let (outputs, receiver) = mpsc::unbounded_channel();
         // If the loop has ended, the receiver ends at once.
-        let _ = post(&self.shared.to_loop, ToLoop::OpenWatch { stream, outputs });
+        let _ = post(
+            &self.shared.to_loop,
+            ToLoop::OpenWatch { stream, outputs, reply_queue: ReplyQueue::current() },
+        );
         (WatchStream { handle: self.clone(), stream }, receiver)
     }
 
@@ -444,6 +448,12 @@ impl WatchStream {
         // Only new watches need a permission.
         let user = self.handle.user.clone().filter(|_| matches!(request, WatchInput::Create(_)));
         self.handle.tell(Input::of(user, Input::Watch { stream: self.stream, request }));
+    }
+
+    /// Reports the bytes that the client has read, by watch.
+    pub(crate) fn credit(&self, read: BTreeMap<i64, usize>) {
+        // If the loop has ended, the stream ends too.
+        let _ = post(&self.handle.shared.to_loop, ToLoop::Credit { stream: self.stream, read });
     }
 }
 

@@ -5,6 +5,7 @@
 //! turn return to a thread together.
 
 use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,13 +68,46 @@ pub(crate) enum ToLoop {
         is_counted: bool,
     },
     /// Events for this watch stream go to `outputs`.
-    OpenWatch { stream: StreamId, outputs: mpsc::UnboundedSender<WatchOutput> },
+    OpenWatch {
+        stream: StreamId,
+        outputs: mpsc::UnboundedSender<WatchOutput>,
+        reply_queue: Option<ReplyQueue>,
+    },
+    /// The client of a watch stream has read these numbers of bytes, by watch.
+    Credit { stream: StreamId, read: BTreeMap<i64, usize> },
     /// Stop: answer all waiting requests with [`Failure::Stopped`], close the streams, and write a last checkpoint.
     Stop,
 }
 
-/// An answer, and the channel of the request that waits for it.
-pub(crate) type Delivery = (oneshot::Sender<LoopResponse>, LoopResponse);
+/// A result of a turn, and the channel of the task that waits for it.
+pub(crate) enum Delivery {
+    Answer(oneshot::Sender<LoopResponse>, LoopResponse),
+    Watch(mpsc::UnboundedSender<WatchOutput>, Vec<WatchOutput>),
+}
+
+/// The results of a turn, grouped by the thread that they go to. There are only as many groups as serving threads.
+#[derive(Default)]
+pub(super) struct Deliveries(Vec<(Option<ReplyQueue>, Vec<Delivery>)>);
+
+impl Deliveries {
+    pub(super) fn push(&mut self, reply_queue: Option<&ReplyQueue>, delivery: Delivery) {
+        let address = |queue: &ReplyQueue| Arc::as_ptr(&queue.deliveries);
+        match self.0.iter_mut().find(|(other, _)| other.as_ref().map(address) == reply_queue.map(address)) {
+            Some((_, batch)) => batch.push(delivery),
+            None => self.0.push((reply_queue.cloned(), vec![delivery])),
+        }
+    }
+
+    /// Called after the turn, so that each thread is woken only once.
+    pub(super) fn flush(&mut self) {
+        for (reply_queue, batch) in self.0.drain(..) {
+            match reply_queue {
+                Some(reply_queue) => reply_queue.send(batch),
+                None => deliver(batch),
+            }
+        }
+    }
+}
 
 /// The queue for answers of the thread that sent a request. The thread gets all answers of one of the loop's turns together, and so writes them to a socket
 /// together.
@@ -157,7 +191,7 @@ pub(crate) fn post(to_loop: &Sender<ToLoop>, message: ToLoop) -> Result<(), Gone
 impl ReplyQueue {
     /// From now on, this thread sends its requests and receives their answers in batches. It must run no other runtime.
     pub(crate) fn install() {
-        // Bounded by the requests in flight, like the loop's queue.
+        // Bounded by the requests in flight, like the loop's queue, and by the credit of watches.
         let (deliveries, mut arriving) = mpsc::unbounded_channel::<Vec<Delivery>>();
         let filled = Arc::new(Notify::new());
         let reply_queue = ReplyQueue { deliveries: Arc::new(deliveries) };
@@ -184,19 +218,20 @@ impl ReplyQueue {
         THREAD_STATE.with(|state| state.get().map(|state| state.reply_queue.clone()))
     }
 
-    pub(crate) fn is(&self, other: &ReplyQueue) -> bool {
-        Arc::ptr_eq(&self.deliveries, &other.deliveries)
-    }
-
     pub(crate) fn send(&self, batch: Vec<Delivery>) {
         // If the thread has ended, nothing waits.
         let _ = self.deliveries.send(batch);
     }
 }
 
-pub(crate) fn deliver(batch: Vec<Delivery>) {
-    for (waiting, answer) in batch {
+fn deliver(batch: Vec<Delivery>) {
+    for delivery in batch {
         // The client may have disconnected.
-        let _ = waiting.send(answer);
+        match delivery {
+            Delivery::Answer(waiting, answer) => _ = waiting.send(answer),
+            Delivery::Watch(stream, outputs) => {
+                _ = outputs.into_iter().try_for_each(|output| stream.send(output))
+            }
+        }
     }
 }

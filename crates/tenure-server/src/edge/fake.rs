@@ -95,7 +95,7 @@ impl Fake {
                         None => unanswered.push(reply),
                     },
                     ToLoop::Tell(input) => drop(answer(input)),
-                    ToLoop::OpenWatch { .. } | ToLoop::Stop => {}
+                    ToLoop::OpenWatch { .. } | ToLoop::Credit { .. } | ToLoop::Stop => {}
                     ToLoop::FromPeer { .. } | ToLoop::PeerConnected { .. } | ToLoop::Halt { .. } => {
                         unreachable!("there is no other member")
                     }

@@ -15,6 +15,13 @@ pub(crate) fn allocate(file: &File, bytes: u64) -> io::Result<()> {
     Ok(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes)?)
 }
 
+/// Sets whether writes bypass the page cache.
+pub(crate) fn set_direct(file: &File, is_direct: bool) -> io::Result<()> {
+    let mut flags = rustix::fs::fcntl_getfl(file)?;
+    flags.set(rustix::fs::OFlags::DIRECT, is_direct);
+    Ok(rustix::fs::fcntl_setfl(file, flags)?)
+}
+
 /// LMDB copies pages into memory of the C library. glibc keeps up to 64 MiB of it for later.
 pub(crate) fn return_free_memory() {
     #[cfg(target_env = "gnu")]

@@ -12,6 +12,11 @@ pub(crate) fn allocate(_: &File, _: u64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Always fails, so all writes use the page cache.
+pub(crate) fn set_direct(_: &File, _: bool) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// The C library decides when to return memory.
 pub(crate) fn return_free_memory() {}
 

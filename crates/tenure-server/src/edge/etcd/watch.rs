@@ -50,6 +50,8 @@ use crate::edge::{Context, MESSAGE_OVERHEAD_BYTES, errors};
 const CREDIT_STEP_BYTES: usize = 256 * 1024;
 /// Maximum number of requests that are read before other tasks get a turn.
 const REQUESTS_PER_POLL: usize = 128;
+/// If there is no request, this many queued responses are sent before the next check for a request, or for the stop of the server.
+const UNCHECKED_MAX: usize = 32;
 
 /// The service for the router.
 #[derive(Clone)]
@@ -127,6 +129,8 @@ pub(crate) struct Watching<R> {
     /// Credit by watch that was used and not returned to the hub yet.
     sent: BTreeMap<i64, usize>,
     sent_bytes: usize,
+    /// How many queued responses may still be sent before the next check.
+    unchecked_left: usize,
     ended: bool,
 }
 
@@ -146,6 +150,7 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             sending: None,
             sent: BTreeMap::new(),
             sent_bytes: 0,
+            unchecked_left: 0,
             ended: false,
             ctx,
         }
@@ -293,13 +298,15 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
 
     fn give_back(&mut self) {
         self.sent_bytes = 0;
-        while let Some((id, bytes)) = self.sent.pop_first() {
-            self.asks.send(WatchInput::Credit { id, bytes });
+        if !self.sent.is_empty() {
+            self.asks.credit(std::mem::take(&mut self.sent));
         }
     }
 
     fn poll_response(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<Response, Status>> {
-        if self.stopped.as_mut().poll(cx).is_ready() {
+        self.unchecked_left = self.unchecked_left.saturating_sub(1);
+        let checks = self.unchecked_left == 0;
+        if checks && self.stopped.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(errors::stopped()));
         }
         if let Some(packing) = &mut self.packing {
@@ -312,7 +319,10 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
         self.count_sent();
         // Reads one request per response; the comment at the top of the file says why.
         for _ in 0..REQUESTS_PER_POLL {
-            let request = self.poll_request(cx)?;
+            let request = if checks { self.poll_request(cx)? } else { Poll::Pending };
+            if checks && request.is_pending() {
+                self.unchecked_left = self.outputs.len().min(UNCHECKED_MAX);
+            }
             match self.outputs.poll_recv(cx) {
                 Poll::Ready(Some(WatchOutput::Events { id, revision, batch, prev, bytes }))
                     if large::is_large(bytes) && batch.already_packed().is_none() =>

@@ -67,7 +67,7 @@ fn turn(mut replica: Replica, mut peers: Peers, clock: Monotonic, inbox: &mut Re
             }
             Ok(ToLoop::Halt { why, .. }) => panic!("{why}"),
             Ok(ToLoop::Stop) => return peers.stop(),
-            Ok(ToLoop::OpenWatch { .. }) => unreachable!("nobody watches"),
+            Ok(ToLoop::OpenWatch { .. } | ToLoop::Credit { .. }) => unreachable!("nobody watches"),
             Err(_) => {}
         }
         for effect in replica.step(clock.now(), std::mem::take(&mut inputs)) {

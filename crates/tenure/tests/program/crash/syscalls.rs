@@ -36,11 +36,12 @@ fn fails(fault: &Fault<'_>) -> String {
         (trace.to_str().expect("text"), format!("inject={calls}:error=EIO:when={nth}"));
     let traced = format!("trace={SYNCS},{WRITES}");
     let path = file.map(|file| data.join(file).to_str().expect("text").to_owned());
-    let mut wrapper =
-        vec!["strace", "-D", "-f", "-y", "-s", "0", "-e", "signal=SIGABRT", "-e", &traced, "-e", &inject];
+    let mut wrapper = vec!["strace", "-D", "-f", "-y", "-e", "signal=SIGABRT", "-e", &traced, "-e", &inject];
     wrapper.extend(["-o", trace_path]);
     if let Some(path) = &path {
-        wrapper.extend(["-P", path]);
+        wrapper.extend(["-s", "0", "-P", path]);
+    } else {
+        wrapper.extend(["-s", "65536", "-x"]);
     }
     let what = format!("{calls} number {nth} of {}", file.unwrap_or("all"));
     let mut server = ServerProcess::spawn_under(&wrapper, &data, &["--wal-spare-segments=2"]);
@@ -84,23 +85,25 @@ fn fails(fault: &Fault<'_>) -> String {
     last
 }
 
-/// Overwrites with zeros everything that was written to a log segment after its last successful sync.
+/// Overwrites with zeros everything that was added to a log segment after its last successful sync.
 fn lose_what_was_not_synced(trace: &str) {
     let mut unsynced: BTreeMap<&str, Vec<(usize, u64, usize)>> = BTreeMap::new();
+    let mut data_ends = BTreeMap::new();
     let calls = tenure_strace::read(trace);
     for call in calls.iter().filter(|call| !call.failed()) {
         let Some(path) = call.arguments.split_once('<').and_then(|(_, rest)| Some(rest.split_once('>')?.0))
         else {
             continue;
         };
+        // A segment gets its header under another name, but through the same descriptor.
+        let descriptor = call.arguments.split('<').next();
+        let added = (call.name == "pwrite64").then(|| added(call, data_ends.entry(descriptor).or_default()));
         if !path.ends_with(".wal") {
             continue;
         }
         let writes = unsynced.entry(path).or_default();
-        if call.name == "pwrite64" {
-            let offset = call.arguments.rsplit(',').next().and_then(|offset| offset.trim().parse().ok());
-            let length = call.result.parse().expect("a number of bytes");
-            writes.push((call.ended, offset.expect("the last argument"), length));
+        if let Some((offset, length)) = added {
+            writes.push((call.ended, offset, length));
         } else {
             assert!(SYNCS.contains(&call.name), "{} is not expected of a log", call.name);
             writes.retain(|(ended, ..)| *ended > call.began);
@@ -112,6 +115,19 @@ fn lose_what_was_not_synced(trace: &str) {
             file.write_all_at(&vec![0; length], offset).expect("there is space");
         }
     }
+}
+
+/// The offset and length of the new data in a write. The log writes whole blocks: they repeat the data up to `data_end`, and end with zeros.
+fn added(call: &tenure_strace::Call, data_end: &mut u64) -> (u64, usize) {
+    let offset = call.arguments.rsplit(',').next().and_then(|offset| offset.trim().parse().ok());
+    let offset: u64 = offset.expect("the last argument");
+    let end = offset + call.result.parse::<u64>().expect("a number of bytes");
+    let start = (*data_end).clamp(offset, end);
+    let hex = call.arguments.split('"').nth(1).expect("the data").trim_end_matches(r"\x00");
+    if !hex.is_empty() {
+        *data_end = offset + hex.len() as u64 / 4;
+    }
+    (start, (end - start) as usize)
 }
 
 #[test]
@@ -156,7 +172,7 @@ fn a_failed_write_or_sync_of_any_file_ends_the_process() {
         // The first two writes belong to the start.
         (WRITES, 4, checkpoint, "checkpoint"),
         (SYNCS, 2, checkpoint, "checkpoint"),
-        (WRITES, 2, "log/spare-0000000000000001.new", "cannot prepare spare files"),
+        (WRITES, 1, "log/spare-0000000000000001.new", "cannot prepare spare files"),
         (SYNCS, 1, "log/spare-0000000000000002.new", "cannot prepare spare files"),
         (SYNCS, 1, "ballast.new", "cannot prepare spare files"),
     ] {

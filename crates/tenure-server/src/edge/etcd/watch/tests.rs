@@ -127,8 +127,11 @@ impl Pair {
     }
 
     fn asked(&mut self) -> Vec<WatchInput> {
-        let asked = std::iter::from_fn(|| self.to_loop.try_recv()).map(|message| match message {
-            ToLoop::Tell(Input::Watch { request, .. }) => request,
+        let asked = std::iter::from_fn(|| self.to_loop.try_recv()).flat_map(|message| match message {
+            ToLoop::Tell(Input::Watch { request, .. }) => vec![request],
+            ToLoop::Credit { read, .. } => {
+                read.into_iter().map(|(id, bytes)| WatchInput::Credit { id, bytes }).collect()
+            }
             _ => panic!("only watch requests"),
         });
         asked.collect()
@@ -300,6 +303,20 @@ async fn all_streams_share_the_bytes_of_large_events() {
 
 fn to_event(event: &Event, prev: bool) -> mvccpb::Event {
     crate::edge::etcd::to_proto::event(event, prev).expect("its values are inline")
+}
+
+#[tokio::test]
+async fn a_request_is_read_during_a_long_run_of_events() {
+    let mut pair = pair();
+    for revision in 3..200 {
+        pair.tell(events(1, vec![put(revision, 1, false)], false, 1));
+    }
+    pair.next().await;
+    pair.create(pb::WatchCreateRequest::default());
+    for _ in 0..UNCHECKED_MAX {
+        pair.next().await;
+    }
+    assert!(matches!(pair.asked()[..], [WatchInput::Create(_)]));
 }
 
 #[tokio::test]

@@ -27,7 +27,12 @@ fn replica(to_loop: Receiver<ToLoop>) {
     for message in to_loop {
         let mut out = Outputs::new();
         match message {
-            ToLoop::OpenWatch { stream, outputs } => {
+            ToLoop::Credit { stream, read } => {
+                for (id, bytes) in read {
+                    hub.request(&state, now, stream, None, WatchInput::Credit { id, bytes }, &mut out);
+                }
+            }
+            ToLoop::OpenWatch { stream, outputs, .. } => {
                 streams.insert(stream, outputs);
             }
             ToLoop::Tell(Input::Watch { stream, request }) => {
