@@ -53,11 +53,6 @@ impl MergedCheckpoint {
         self.records.len() + self.leases.len() + self.members.len() + self.ended.len() + self.others.len()
     }
 
-    /// The number of ended leases to keep or to drop.
-    pub fn ended_count(&self) -> usize {
-        self.ended.len()
-    }
-
     /// The approximate size in memory and on disk.
     pub fn bytes(&self) -> u64 {
         self.bytes + self.leases.bytes()

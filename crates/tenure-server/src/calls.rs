@@ -21,6 +21,8 @@ use std::time::Instant;
 use bytes::{Buf, Bytes};
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::header::HeaderName;
+use hyper::http::Extensions;
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, Request, Response};
 use tonic::body::Body as GrpcBody;
 use tonic::codegen::{BoxFuture, StdError};
@@ -31,7 +33,7 @@ use self::request_memory::{RequestMemory, Share};
 use self::response_memory::{Delivery, Held, Reading};
 use self::services::Services;
 use crate::telemetry::metrics::Metrics;
-use crate::telemetry::metrics::grpc::{CANCELED, Kind, METHODS, UNKNOWN};
+use crate::telemetry::metrics::grpc::{CANCELED, Kind, METHODS, OK, UNKNOWN};
 
 /// Marks the response to a read-only transaction, in its extensions.
 #[derive(Clone, Copy)]
@@ -64,7 +66,7 @@ impl Dispatcher {
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Into<tonic::codegen::StdError>,
     {
-        let Dispatcher { services, metrics, request_memory, reading, connection } = self;
+        let Dispatcher { services, metrics, request_memory, reading, .. } = self;
         let Some(method) = metrics.grpc.find(request.uri().path()) else {
             // `Calls.Multiplex` and `Transactions.Run` make calls themselves.
             request.extensions_mut().insert(self.clone());
@@ -74,19 +76,9 @@ impl Dispatcher {
                 reading: reading.clone(),
             };
         };
-        metrics
-            .grpc
-            .started(method, request.headers().get(&CLIENT_VERSION).map(|version| version.as_bytes()));
-        let caller = Arc::new(Caller::new(Arc::clone(connection), method));
+        let call = self.begin(method, request.headers());
+        let caller = Arc::clone(&call.caller);
         request.extensions_mut().insert(Arc::clone(&caller));
-        let call = Call {
-            metrics: metrics.clone(),
-            method,
-            caller: Arc::clone(&caller),
-            started: Instant::now(),
-            is_read_only: false,
-            over: false,
-        };
         let metrics = metrics.clone();
         let share = Share::new(request_memory.clone());
         let request = request.map(|inner| {
@@ -94,41 +86,72 @@ impl Dispatcher {
         });
         Calling { future: services.call(request), call: Some(call), reading: reading.clone() }
     }
+
+    /// Starts to count a multiplexed call, whose whole request has arrived. Its stream calls the service.
+    pub(crate) fn begin_multiplexed(&self, head: &mut Parts, request_bytes: usize) -> Call {
+        let method = self.metrics.grpc.find(head.uri.path()).expect("all multiplexed methods are counted");
+        let call = self.begin(method, &head.headers);
+        head.extensions.insert(Arc::clone(&call.caller));
+        self.metrics.grpc.received(method, 1, request_bytes as u64);
+        call
+    }
+
+    fn begin(&self, method: usize, headers: &HeaderMap) -> Call {
+        self.metrics.grpc.started(method, headers.get(&CLIENT_VERSION).map(|version| version.as_bytes()));
+        Call {
+            metrics: Arc::clone(&self.metrics),
+            method,
+            caller: Arc::new(Caller::new(Arc::clone(&self.connection), method)),
+            started: Instant::now(),
+            is_read_only: false,
+            over: false,
+        }
+    }
 }
 
 /// One call. It is counted as finished once: with its status code, or as cancelled if it is dropped before that.
-struct Call {
+pub(crate) struct Call {
     metrics: Arc<Metrics>,
     method: usize,
-    caller: Arc<Caller>,
+    pub(crate) caller: Arc<Caller>,
     started: Instant,
     is_read_only: bool,
     over: bool,
 }
 
 impl Call {
-    fn over(&mut self, trailers: &HeaderMap) {
-        if self.over {
-            return;
+    /// Ends the call with a message that needs no body, and the extensions of its response.
+    pub(crate) fn succeed(mut self, response_bytes: usize, extensions: &Extensions) {
+        self.is_read_only = extensions.get::<ReadOnly>().is_some();
+        self.count_sent(1, response_bytes as u64);
+        self.end(OK, String::new);
+    }
+
+    fn count_sent(&self, messages: u64, bytes: u64) {
+        self.metrics.grpc.sent(self.method, messages, bytes);
+        if let Some(client) = self.caller.client() {
+            client.sent_bytes.add(bytes);
         }
-        self.over = true;
+    }
+
+    fn over(&mut self, trailers: &HeaderMap) {
         let code = trailers.get(&GRPC_STATUS).and_then(|code| code.to_str().ok()?.parse().ok());
-        let took = self.started.elapsed();
-        let code = code.unwrap_or(UNKNOWN);
-        self.metrics.grpc.handled(self.method, code, took, self.is_read_only);
-        let message = || {
+        self.end(code.unwrap_or(UNKNOWN), || {
             Status::from_header_map(trailers).map(|status| status.message().to_owned()).unwrap_or_default()
-        };
-        self.caller.ended(Code::from_i32(code.into()), message);
+        });
+    }
+
+    fn end(&mut self, code: u16, message: impl FnOnce() -> String) {
+        if !std::mem::replace(&mut self.over, true) {
+            self.metrics.grpc.handled(self.method, code, self.started.elapsed(), self.is_read_only);
+            self.caller.ended(Code::from_i32(code.into()), message);
+        }
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        if !self.over {
-            self.metrics.grpc.handled(self.method, CANCELED, self.started.elapsed(), self.is_read_only);
-            self.caller.ended(Code::Cancelled, || caller::CANCELLED.to_owned());
-        }
+        self.end(CANCELED, || caller::CANCELLED.to_owned());
     }
 }
 
@@ -143,22 +166,30 @@ impl Future for Calling {
     type Output = Result<Response<Sent>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Ok(mut response) = ready!(Pin::new(&mut self.future).poll(cx));
-        let mut call = self.call.take();
-        if let Some(call) = &mut call {
-            call.is_read_only = response.extensions().get::<ReadOnly>().is_some();
-        }
-        // If a call ends before its first message, its trailers are in the headers.
-        if let Some(call) = call.as_mut().filter(|_| response.headers().contains_key(&GRPC_STATUS)) {
-            call.over(response.headers());
-            if Code::from_bytes(response.headers()[&GRPC_STATUS].as_bytes()) == Code::PermissionDenied {
-                call.caller.missing_permission().add_to(response.headers_mut());
-            }
-        }
-        let held = response.extensions_mut().remove::<Held>();
-        let delivery = held.map(|held| Arc::new(Delivery::new(Some(held), self.reading.clone())));
-        Poll::Ready(Ok(response.map(|inner| Sent { inner, call, frames: Frames::default(), delivery })))
+        let Ok(response) = ready!(Pin::new(&mut self.future).poll(cx));
+        Poll::Ready(Ok(observe(response, self.call.take(), &self.reading)))
     }
+}
+
+/// Makes a response count what it sends, end its call, and keep its reserved memory until the client has it.
+pub(crate) fn observe(
+    mut response: Response<GrpcBody>,
+    mut call: Option<Call>,
+    reading: &Arc<Reading>,
+) -> Response<Sent> {
+    if let Some(call) = &mut call {
+        call.is_read_only = response.extensions().get::<ReadOnly>().is_some();
+    }
+    // If a call ends before its first message, its trailers are in the headers.
+    if let Some(call) = call.as_mut().filter(|_| response.headers().contains_key(&GRPC_STATUS)) {
+        call.over(response.headers());
+        if Code::from_bytes(response.headers()[&GRPC_STATUS].as_bytes()) == Code::PermissionDenied {
+            call.caller.missing_permission().add_to(response.headers_mut());
+        }
+    }
+    let held = response.extensions_mut().remove::<Held>();
+    let delivery = held.map(|held| Arc::new(Delivery::new(Some(held), reading.clone())));
+    response.map(|inner| Sent { inner, call, frames: Frames::default(), delivery })
 }
 
 /// The body of a request.
@@ -252,10 +283,7 @@ impl Body for Sent {
         if let Some(Ok(frame)) = &frame {
             if let Some(data) = frame.data_ref() {
                 let (messages, bytes) = frames.pass(data);
-                call.metrics.grpc.sent(call.method, messages, bytes);
-                if let Some(client) = call.caller.client() {
-                    client.sent_bytes.add(bytes);
-                }
+                call.count_sent(messages, bytes);
             } else if let Some(trailers) = frame.trailers_ref() {
                 call.over(trailers);
             }

@@ -34,7 +34,7 @@ use crate::{
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// With more names, the reads get a transaction of their own, because servers limit the number of operations.
-const ENTRY_READ_NAMES_MAX: usize = 8;
+const ENTRY_READ_NAMES_MAX: usize = 1;
 
 /// Places in the queues for one or more names. One transaction creates all of them, so claims have the same order in all queues and never
 /// wait for each other. Dropping this value gives them up.

@@ -12,7 +12,6 @@ use tonic::codegen::http::{HeaderMap, HeaderName};
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 /// Eight digits and the unit.
 const TIMEOUT_BYTES_MAX: usize = 9;
-const TIMEOUT_NUMBER_MAX: u64 = 99_999_999;
 
 /// The end of a call.
 pub(crate) enum Deadline {
@@ -50,15 +49,6 @@ impl Deadline {
 
 pub(crate) fn exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
-}
-
-/// Gives a request a timeout.
-pub(crate) fn set(headers: &mut HeaderMap, timeout_ms: u64) {
-    let text = match timeout_ms {
-        ..=TIMEOUT_NUMBER_MAX => format!("{timeout_ms}m"),
-        _ => format!("{}S", timeout_ms.div_ceil(1000).min(TIMEOUT_NUMBER_MAX)),
-    };
-    headers.insert(&TIMEOUT, text.try_into().expect("it has only digits and a letter"));
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {

@@ -2,8 +2,8 @@
 //! such as `grpc-timeout` and `hasleader`. It also rewrites tonic's own errors, such as for oversized messages, into those of etcd.
 
 use std::convert::Infallible;
-use std::future::Future;
-use std::pin::Pin;
+use std::future::{Future, poll_fn};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, lag, large, permissio
 use crate::calls::CLIENT_VERSION;
 use crate::calls::deadline::Deadline;
 use crate::compat::rust_client;
-use crate::driver::handle;
+use crate::driver::handle::{self, Handle};
 use crate::driver::leaderless::Leaderless;
 use crate::driver::published_status::PublishedStatus;
 
@@ -93,39 +93,20 @@ where
         };
         let method = request.uri().path();
         let headers = request.headers();
-        let is_text = |value: &http::HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
-        let is_true = |name: &http::HeaderName| headers.get(name).is_some_and(|value| value == "true");
-        let error_rewriter = ErrorRewriter {
-            is_txn: method.ends_with("/Txn"),
-            is_starting: leader::is_spared(ctx, method, headers),
-            request_bytes_max: self.ctx.limits.max_request_bytes,
-        };
-        let is_refused = self.ctx.members.is_learner() && !LEARNERS_SERVE.contains(&method);
-        let (deadline, malformed) = match Deadline::of(headers) {
-            Ok(deadline) => (deadline, write_id::misplaced(method, headers)),
+        let error_rewriter = ErrorRewriter::new(ctx, method, headers);
+        let (deadline, refusal) = match Deadline::of(headers) {
+            Ok(deadline) => (deadline, refusal(ctx, method, headers)),
             Err(status) => (Deadline::Never, Some(status)),
         };
         let timeout = client_timeout(deadline.timeout(), headers);
         let receipts = write_id::wants_count(headers).then(|| Arc::clone(ctx.handle.published_status()));
-        let state = if malformed.is_some() {
-            State::Refused(malformed)
-        } else if is_refused {
-            State::refused(errors::learner())
-        } else if headers.get(&CLIENT_VERSION).is_some_and(|version| !is_text(version)) {
-            State::refused(Status::from(Invalid::ApiVersion))
-        } else if is_true(&FAILOVER) && *ctx.lag.borrow() >= Lag::LeftBehind {
-            State::refused(errors::left_behind())
-        } else if lag::is_watch(method) && *ctx.lag.borrow() == Lag::Stuck {
+        let state = if refusal.is_some() {
+            State::Refused(refusal)
+        } else if is_stuck_watch(ctx, method) {
             State::Passed(Serving::Later(Box::pin(async { Ok(lag::refuse_watch().await.into_http()) })))
-        } else if is_true(&REQUIRE_LEADER) {
-            // Calls are not refused during an election. It takes only some milliseconds, but clients reconnect at this moment, and would
-            // give up if they were refused.
-            if *self.ctx.leaderless.borrow() >= Leaderless::RefusesCalls {
-                State::refused(errors::no_leader())
-            } else {
-                let loss = leader::loss(ctx, method, error_rewriter.is_starting);
-                serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
-            }
+        } else if is_true(headers, &REQUIRE_LEADER) {
+            let loss = leader::loss(ctx, method, error_rewriter.is_starting);
+            serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
         } else if lag::is_watch(method) {
             let loss: Loss = Box::pin(lag::end_of_watch(ctx, false));
             serve(request).map_or_else(State::refused, |call| State::Led(call, Some(loss)))
@@ -134,6 +115,67 @@ where
         };
         GateFuture { state, timeout, deadline, error_rewriter, receipts }
     }
+}
+
+/// Does for a multiplexed call what [`Gate`] does for an ordinary one. If authentication is on, `serve` gets the handle of the user.
+pub(super) async fn pass<M, F: Future<Output = Result<tonic::Response<M>, Status>>>(
+    ctx: &Context,
+    head: &mut http::request::Parts,
+    mut deadline: Deadline,
+    serve: impl FnOnce(&mut http::request::Parts, Option<Handle>) -> F,
+) -> Result<tonic::Response<M>, Status> {
+    let error_rewriter = ErrorRewriter::new(ctx, head.uri.path(), &head.headers);
+    let timeout = client_timeout(deadline.timeout(), &head.headers);
+    let wants_count = write_id::wants_count(&head.headers);
+    let mut serving = pin!(async {
+        refusal(ctx, head.uri.path(), &head.headers).map_or(Ok(()), Err)?;
+        let handle = if ctx.auth.is_enabled() {
+            Some(Box::pin(permission::check(ctx, head)).await?)
+        } else {
+            admit(ctx, None, &head.headers, &head.extensions)?;
+            None
+        };
+        serve(head, handle).await
+    });
+    let served = poll_fn(|cx| match handle::within(timeout, || serving.as_mut().poll(cx)) {
+        Poll::Pending => deadline.poll(cx).map(Err),
+        ready => ready,
+    });
+    let mut result = served.await.map_err(|status| error_rewriter.of(&status).unwrap_or(status));
+    if wants_count && let Some(count) = ctx.handle.published_status().receipt_count() {
+        let metadata = result.as_mut().map_or_else(Status::metadata_mut, tonic::Response::metadata_mut);
+        metadata.as_mut().insert(&write_id::RECEIPT_COUNT, count.into());
+    }
+    result
+}
+
+/// Why this member refuses a call, whoever makes it.
+fn refusal(ctx: &Context, method: &str, headers: &http::HeaderMap) -> Option<Status> {
+    let is_text = |value: &http::HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
+    if let Some(misplaced) = write_id::misplaced(method, headers) {
+        Some(misplaced)
+    } else if ctx.members.is_learner() && !LEARNERS_SERVE.contains(&method) {
+        Some(errors::learner())
+    } else if headers.get(&CLIENT_VERSION).is_some_and(|version| !is_text(version)) {
+        Some(Invalid::ApiVersion.into())
+    } else if is_true(headers, &FAILOVER) && *ctx.lag.borrow() >= Lag::LeftBehind {
+        Some(errors::left_behind())
+    } else {
+        // Calls are not refused during an election. It takes only some milliseconds, but clients reconnect at this moment, and would give
+        // up if they were refused.
+        let lacks_leader =
+            is_true(headers, &REQUIRE_LEADER) && *ctx.leaderless.borrow() >= Leaderless::RefusesCalls;
+        (lacks_leader && !is_stuck_watch(ctx, method)).then(errors::no_leader)
+    }
+}
+
+/// Such a call is refused after a pause.
+fn is_stuck_watch(ctx: &Context, method: &str) -> bool {
+    lag::is_watch(method) && *ctx.lag.borrow() == Lag::Stuck
+}
+
+fn is_true(headers: &http::HeaderMap, name: &http::HeaderName) -> bool {
+    headers.get(name).is_some_and(|value| value == "true")
 }
 
 fn client_timeout(sent: Option<Duration>, headers: &http::HeaderMap) -> ClientTimeout {
@@ -254,6 +296,14 @@ pub(super) struct ErrorRewriter {
 }
 
 impl ErrorRewriter {
+    fn new(ctx: &Context, method: &str, headers: &http::HeaderMap) -> ErrorRewriter {
+        ErrorRewriter {
+            is_txn: method.ends_with("/Txn"),
+            is_starting: leader::is_spared(ctx, method, headers),
+            request_bytes_max: ctx.limits.max_request_bytes,
+        }
+    }
+
     /// The error that etcd's clients need, mostly if tonic could not read a message. `None` if it is the same.
     pub(super) fn of(self, status: &Status) -> Option<Status> {
         match status.code() {

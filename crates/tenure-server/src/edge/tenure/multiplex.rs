@@ -1,10 +1,11 @@
-//! `Calls.Multiplex`: many concurrent calls on one stream. Each becomes an ordinary call of the [`Dispatcher`], so logins, limits, metrics
-//! and the audit log need no code here. The stream itself is not counted.
+//! `Calls.Multiplex`: many concurrent calls on one stream. The [`Dispatcher`] counts each of them, and the gate checks it, so logins,
+//! limits, metrics and the audit log need no code here. The stream itself is not counted.
 //!
-//! This file reads the client's messages, and starts and cancels calls. [`request`] converts a call, [`task`] runs it, and [`batch`] collects
-//! the results for the next message.
+//! This file reads the client's messages, and starts and cancels calls. [`request`] converts a call, [`task`] runs it with one of the
+//! [`methods`], and [`batch`] collects the results for the next message.
 
 mod batch;
+mod methods;
 mod request;
 mod task;
 

@@ -142,7 +142,7 @@ pub(crate) const CODES: [&str; 17] = [
     "DataLoss",
     "Unauthenticated",
 ];
-const OK: u16 = 0;
+pub(crate) const OK: u16 = 0;
 pub(crate) const CANCELED: u16 = 1;
 pub(crate) const UNKNOWN: u16 = 2;
 const INVALID_ARGUMENT: u16 = 3;

@@ -1,16 +1,12 @@
-//! Converts a multiplexed call to the HTTP request that the client would have sent for an ordinary call.
+//! Converts a multiplexed call to the head of the HTTP request that the client would have sent for an ordinary call.
 
 use std::sync::LazyLock;
 
-use bytes::Bytes;
-use http_body_util::Full;
 use tenure_proto::multiplex::{METADATA, METHODS};
 use tenure_proto::{capabilities, leases as pb};
 use tonic::Status;
 use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{Extensions, HeaderMap, HeaderName, HeaderValue, Request, Uri};
-
-use crate::edge::large;
 
 /// Calls inherit this metadata from their stream, and [`METADATA`]. The rest is about the stream itself, such as its timeout and encoding,
 /// or the server does not read it. The gate refuses a stream that has a write ID.
@@ -32,11 +28,6 @@ impl Supported {
         let is_known =
             call.metadata.len() <= METADATA.len() && call.metadata.iter().all(|item| name_of(item).is_some());
         is_known.then(|| Supported { call, uri: &URIS[method] })
-    }
-
-    pub(super) fn body(&self) -> Result<Full<Bytes>, Status> {
-        let request = &self.call.request[..];
-        Ok([&large::prefix(request.len())?, request].concat().into())
     }
 }
 
@@ -64,7 +55,7 @@ impl Template {
         let (mut head, ()) = Request::default().into_parts();
         head.uri = Uri::clone(uri);
         head.extensions = self.extensions.clone();
-        head.headers = HeaderMap::with_capacity(self.headers.len() + call.metadata.len() + 1);
+        head.headers = HeaderMap::with_capacity(self.headers.len() + call.metadata.len());
         for (name, value) in &self.headers {
             head.headers.append(name, value.clone());
         }

@@ -8,19 +8,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures_util::stream;
 use http_body_util::BodyExt;
 use tenure_proto::leases as pb;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
-use tonic::Status;
+use tonic::body::Body;
 use tonic::codegen::http::request::Parts;
-use tonic::codegen::http::{HeaderMap, Request};
+use tonic::codegen::http::{self, HeaderMap};
+use tonic::{Response, Status};
 
+use super::methods::Methods;
 use super::request::{Supported, Template};
-use crate::calls::response_memory::Delivery;
-use crate::calls::{Calling, Dispatcher, Sent, deadline};
+use crate::calls::deadline::{self, Deadline};
+use crate::calls::response_memory::{Delivery, Held};
+use crate::calls::{Dispatcher, Sent, observe};
 use crate::edge::tenure::key_wait::KeyWait;
-use crate::edge::{Context, large};
+use crate::edge::{Context, encoded_body, gate, large};
 
 /// Longer responses are sent in parts.
 const PART_BYTES_MAX: usize = 16 << 10;
@@ -32,6 +36,7 @@ pub(super) struct Runner {
     ctx: Context,
     pub(super) dispatcher: Dispatcher,
     template: Template,
+    methods: Methods,
     /// Bounded by the unanswered calls, and by `queued_parts`.
     outputs: mpsc::UnboundedSender<Output>,
     /// It is fair, so large responses alternate.
@@ -53,59 +58,80 @@ impl Runner {
     ) -> (Runner, mpsc::UnboundedReceiver<Output>) {
         let (outputs, receiver) = mpsc::unbounded_channel();
         let queued_parts = Arc::new(Semaphore::new(QUEUED_PARTS_MAX));
-        (Runner { ctx, dispatcher, template, outputs, queued_parts }, receiver)
+        (Runner { methods: Methods::new(&ctx), ctx, dispatcher, template, outputs, queued_parts }, receiver)
     }
 
     pub(super) async fn run(self: Arc<Runner>, mut call: Supported) {
         let id = call.call.id;
-        let calling = match call.call.wait_for.take() {
-            Some(wait) => Box::pin(self.start_after(wait, call)).await,
-            None => self.template.head(&call).and_then(|head| self.start(head, call)),
-        };
-        if let Err(status) = async { self.respond(id, calling?).await }.await {
+        if let Err(status) = self.serve(&mut call).await {
             self.send(Output { result: failed(id, &status), delivery: None, _queued: None });
         }
     }
 
-    async fn start_after(&self, wait: pb::CallWait, mut call: Supported) -> Result<Calling, Status> {
+    async fn serve(&self, call: &mut Supported) -> Result<(), Status> {
+        let mut head = self.template.head(call)?;
+        let call = &mut call.call;
+        if let Some(wait) = call.wait_for.take() {
+            Box::pin(self.wait(wait, &head, call)).await?;
+        }
+        let request = mem::take(&mut call.request);
+        let counted = self.dispatcher.begin_multiplexed(&mut head, request.len());
+        let deadline = match call.timeout_ms {
+            0 => Deadline::Never,
+            ms => Deadline::In(Duration::from_millis(ms)),
+        };
+        let served = gate::pass(&self.ctx, &mut head, deadline, |head, user| {
+            if let Some(client) = counted.caller.client() {
+                client.received_bytes.add(request.len() as u64);
+            }
+            self.methods.call(&self.ctx, head, request, user)
+        });
+        let responding = match served.await {
+            Ok(response) if is_small(&response) => {
+                let (metadata, response, extensions) = response.into_parts();
+                counted.succeed(response.len(), &extensions);
+                let mut result = pb::CallResult { id: call.id, response, ..Default::default() };
+                add_headers(&mut result, metadata.as_ref());
+                self.send(Output { result, delivery: None, _queued: None });
+                return Ok(());
+            }
+            other => {
+                let response = other.and_then(with_body).unwrap_or_else(Status::into_http);
+                Box::pin(self.respond(call.id, observe(response, Some(counted), &self.dispatcher.reading)))
+            }
+        };
+        responding.await
+    }
+
+    /// Subtracts the time of the wait from the timeout of the call.
+    async fn wait(&self, wait: pb::CallWait, head: &Parts, call: &mut pb::Call) -> Result<(), Status> {
         let wait = KeyWait::new(wait.key, wait.revision, wait.timeout_ms)?;
-        let head = self.template.head(&call)?;
         let waiting = async {
             tokio::select! {
                 biased;
                 // A server that stops closes its connections before the wait could time out.
                 () = self.ctx.stopped() => {}
-                () = wait.run(&self.ctx, &head) => {}
+                () = wait.run(&self.ctx, head) => {}
             }
         };
-        let timeout_ms = call.call.timeout_ms;
+        let timeout_ms = call.timeout_ms;
         if timeout_ms == 0 {
             waiting.await;
         } else {
             let started = Instant::now();
             let _ = timeout(Duration::from_millis(timeout_ms), waiting).await;
-            call.call.timeout_ms = timeout_ms.saturating_sub(started.elapsed().as_millis() as u64);
-            if call.call.timeout_ms == 0 {
+            call.timeout_ms = timeout_ms.saturating_sub(started.elapsed().as_millis() as u64);
+            if call.timeout_ms == 0 {
                 return Err(deadline::exceeded());
             }
         }
-        self.start(head, call)
+        Ok(())
     }
 
-    fn start(&self, mut head: Parts, call: Supported) -> Result<Calling, Status> {
-        if call.call.timeout_ms > 0 {
-            deadline::set(&mut head.headers, call.call.timeout_ms);
-        }
-        Ok(self.dispatcher.call(Request::from_parts(head, call.body()?)))
-    }
-
-    async fn respond(&self, id: u64, calling: Calling) -> Result<(), Status> {
+    async fn respond(&self, id: u64, response: http::Response<Sent>) -> Result<(), Status> {
         let mut result = pb::CallResult { id, ..Default::default() };
-        let mut body = {
-            let Ok(response) = calling.await;
-            add_headers(&mut result, response.headers());
-            response.into_body()
-        };
+        add_headers(&mut result, response.headers());
+        let mut body = response.into_body();
         let mut prefix_left = large::PREFIX_BYTES;
         while let Some(mut data) = next_data(&mut body, &mut result).await? {
             let skipped = prefix_left.min(data.len());
@@ -116,7 +142,7 @@ impl Runner {
                 let earlier =
                     mem::replace(&mut result.response, data.split_to(data.len().min(PART_BYTES_MAX)));
                 if !earlier.is_empty() {
-                    Box::pin(self.send_part(id, earlier, body.delivery())).await;
+                    self.send_part(id, earlier, body.delivery()).await;
                 }
             }
         }
@@ -134,6 +160,24 @@ impl Runner {
         // Fails if the stream has ended.
         let _ = self.outputs.send(output);
     }
+}
+
+/// Whether the message is complete, fits into one part, and has no reserved memory.
+fn is_small(response: &Response<Bytes>) -> bool {
+    let extensions = response.extensions();
+    response.get_ref().len() <= PART_BYTES_MAX
+        && extensions.get::<large::Encoded>().is_none()
+        && extensions.get::<Held>().is_none()
+}
+
+/// The response that an ordinary call would get.
+fn with_body(response: Response<Bytes>) -> Result<http::Response<Body>, Status> {
+    let (metadata, message, extensions) = response.into_parts();
+    let prefix = Bytes::copy_from_slice(&large::prefix(message.len())?);
+    let mut response = http::Response::new(encoded_body::of(stream::iter([Ok(prefix), Ok(message)])));
+    *response.headers_mut() = metadata.into_headers();
+    *response.extensions_mut() = extensions;
+    Ok(encoded_body::unpack(response))
 }
 
 /// At the end of the body, adds its trailers to the result and returns `None`.
