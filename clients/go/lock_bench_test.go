@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 )
 
-const roundCount, runTime = 11, 300 * time.Millisecond
+const roundCount, runTime = 41, 200 * time.Millisecond
 
 // BenchmarkLocks prints a table. Both servers have one member, and use fsync. Each round runs all candidates in turn, so that the load of
 // the machine affects them equally. Rates and ratios are medians of the rounds.
