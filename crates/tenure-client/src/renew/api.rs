@@ -133,7 +133,8 @@ impl TenureApi {
             ttl_ms,
             secret: self.secret.clone(),
             expected_ttl_ms,
-            max_delay_ms: Some(delay_ms(delay)),
+            // With a delay, a member that lags could take a new TTL for a repeated one.
+            max_delay_ms: Some(if self.is_ttl_sure { delay_ms(delay) } else { 0 }),
         };
         let answered = self.stream.ask(request, timeout).await;
         self.has_pending_ttl_change |= ttl_ms != 0 && !self.stream.is_settled();

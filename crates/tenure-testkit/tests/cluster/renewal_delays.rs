@@ -121,6 +121,40 @@ fn an_urgent_message_does_not_wait_behind_delayed_ones_on_its_stream() {
 }
 
 #[test]
+fn a_background_renewal_that_repeats_its_ttl_waits_for_others() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let admin = cluster.admin();
+        for member in cluster.members() {
+            let id = admin.grant(TTL).await.expect("a lease").id;
+            let mut leases = LeasesClient::new(channel(&cluster, member).await);
+            for (ttl_ms, delay_ms, waits) in [
+                (20_000, 200, false),
+                (20_000, 200, true),
+                (20_000, 0, false),
+                (15_000, 200, false),
+                (15_000, 200, true),
+            ] {
+                // A renewal waits only if there was another one recently.
+                admin.keep_alive_once(id).await.expect("it is renewed");
+                sleep(COMMIT).await;
+                let request = KeepAliveRequest {
+                    ids: vec![id.0],
+                    ttl_ms,
+                    max_delay_ms: Some(delay_ms),
+                    ..Default::default()
+                };
+                let mut responses =
+                    leases.keep_alive(tokio_stream::once(request)).await.expect("a stream").into_inner();
+                let took = duration_of(responses.message()).await;
+                assert_eq!(took > COMMIT, waits, "{took:?} at {member} with {ttl_ms} and {delay_ms}");
+                assert_eq!(admin.renew_leases(&[id]).await.expect("it is renewed")[0].lease.ttl_ms, ttl_ms);
+            }
+        }
+    });
+}
+
+#[test]
 fn metadata_states_the_delays_in_etcds_api() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;

@@ -28,6 +28,9 @@ use crate::renewals::pacer::{Pacer, UNANSWERED_MAX};
 use crate::renewals::renewers::{RenewedBy, Renewing};
 use crate::telemetry::audit::Subject;
 
+/// A message that sets the TTL of more leases is worth an entry of its own, so their TTLs are not looked up.
+const TTL_LOOKUPS_MAX: usize = 256;
+
 /// The responses to `requests`. The first invalid request ends the stream.
 pub(super) fn responses(
     ctx: Context,
@@ -47,8 +50,15 @@ pub(super) fn responses(
             Poll::Ready(None)
         }
     });
-    let renew = move |request: Result<pb::KeepAliveRequest, Status>| {
-        let checked = request.and_then(from_proto::keep_alive);
+    // One message at a time, so that they reach the main loop in their order.
+    let check = {
+        let ctx = Arc::clone(&ctx);
+        move |request: Result<pb::KeepAliveRequest, Status>| {
+            let ctx = Arc::clone(&ctx);
+            async move { Ok(without_repeated_ttl(&ctx, from_proto::keep_alive(request?)?).await) }
+        }
+    };
+    let renew = move |checked: Result<from_proto::Renewals, Status>| {
         let paced =
             checked.map(|asked| (lock(&pacer).batch(1, note(&mut renewing, &asked), asked.delay_max), asked));
         let ctx = Arc::clone(&ctx);
@@ -80,7 +90,25 @@ pub(super) fn responses(
             Ok(response)
         }
     };
-    requests.chain(end).map(renew).buffered(UNANSWERED_MAX)
+    requests.chain(end).then(check).map(renew).buffered(UNANSWERED_MAX)
+}
+
+/// After a change of the TTL, clients repeat it in each renewal, because a member that hung can apply an older change at any time. A
+/// background renewal with the current TTL needs no write of its own. If this member lags, `expected_ttl` still reveals a shorter TTL.
+async fn without_repeated_ttl(ctx: &Context, mut asked: from_proto::Renewals) -> from_proto::Renewals {
+    if let Some(ttl) = asked.ttl
+        && asked.delay_max.is_some_and(|delay| !delay.is_zero())
+        && asked.ids.len() <= TTL_LOOKUPS_MAX
+        && let Ok(leases) = Box::pin(current(ctx, asked.ids.clone())).await
+        && asked
+            .ids
+            .iter()
+            .all(|id| leases.get(id).is_some_and(|lease| Nanos::from_millis(lease.ttl_ms) == ttl))
+    {
+        asked.ttl = None;
+        asked.expected_ttl = asked.expected_ttl.max(ttl);
+    }
+    asked
 }
 
 /// The connection of a holder-only lease is found by its renewal ID, so a client without the secret does not replace it.
