@@ -55,48 +55,33 @@ async fn measure(
     has_caches: bool,
     progress: &Progress,
 ) -> Result<Figures> {
-    let mut caches = Vec::new();
-    let mut watchers = Vec::new();
     let writer = target.client();
     for number in 0..KEY_COUNT {
         writer.put(Put::new(target.key(CACHED, number), "")).await?;
     }
-    for number in 0..usize::from(bench.caches) {
-        watchers.push(target.new_client(number).watch(Watch::prefix(target.family(WATCHED).0)).await?);
-        if has_caches {
-            caches.push(
-                target
-                    .new_client(number)
-                    .cache(target.family(CACHED).0)
-                    .strict("tenure bench")
-                    .open()
-                    .await?,
-            );
+    // No cache is open yet, so a server with caches does the same work as one without.
+    let watched = time_watchers(bench, target, progress).await?;
+    let mut caches = Vec::new();
+    if has_caches {
+        for number in 0..usize::from(bench.caches) {
+            let client = target.new_client(number);
+            caches.push(client.cache(target.family(CACHED).0).strict("tenure bench").open().await?);
         }
     }
     let mut cached = Histogram::new();
-    let mut watched = Histogram::new();
     let mut other = Histogram::new();
-    let end = clock::now_ns() + clock::nanos(bench.duration);
+    let end = clock::now_ns() + clock::nanos(bench.duration / 2);
     let mut stale = 0_u32;
     while clock::now_ns() < end {
-        let key = |family| target.key(family, watched.count() % KEY_COUNT);
-        let cached_key = key(CACHED);
-        let watched_key = key(WATCHED);
-        let other_key = key(OTHER);
+        let number = other.count() % KEY_COUNT;
         if has_caches {
-            let revision = put(&writer, &cached_key, &mut cached).await?;
+            let key = target.key(CACHED, number);
+            let revision = put(&writer, &key, &mut cached).await?;
             for cache in &caches {
-                stale += u32::from(
-                    cache.get(&cached_key).await?.value.is_none_or(|kv| kv.mod_revision < revision),
-                );
+                stale += u32::from(cache.get(&key).await?.value.is_none_or(|kv| kv.mod_revision < revision));
             }
         }
-        let begun = clock::now_ns();
-        let (_, last) =
-            tokio::try_join!(writer.put(Put::new(watched_key, "value")), last_event(&mut watchers))?;
-        watched.record(last - begun);
-        put(&writer, &other_key, &mut other).await?;
+        put(&writer, &target.key(OTHER, number), &mut other).await?;
         progress.add(1);
     }
     let median = |latency: &Histogram| ms(latency.percentile(0.5));
@@ -114,6 +99,25 @@ async fn measure(
         cache.close().await?;
     }
     Ok(figures)
+}
+
+/// The times from a put until its last watcher has the event. This takes half of the duration.
+async fn time_watchers(bench: &args::Cache, target: &Target, progress: &Progress) -> Result<Histogram> {
+    let writer = target.client();
+    let mut watchers = Vec::new();
+    for number in 0..usize::from(bench.caches) {
+        watchers.push(target.new_client(number).watch(Watch::prefix(target.family(WATCHED).0)).await?);
+    }
+    let mut latency = Histogram::new();
+    let end = clock::now_ns() + clock::nanos(bench.duration / 2);
+    while clock::now_ns() < end {
+        let key = target.key(WATCHED, latency.count() % KEY_COUNT);
+        let begun = clock::now_ns();
+        let (_, last) = tokio::try_join!(writer.put(Put::new(key, "value")), last_event(&mut watchers))?;
+        latency.record(last - begun);
+        progress.add(1);
+    }
+    Ok(latency)
 }
 
 /// Returns the revision.
