@@ -90,7 +90,7 @@ if runs nomad; then
 fi
 if runs rabbitmq; then provide conda rabbitmq-server=4.2.5 erlang=27.3.4; fi
 if runs prometheus; then provide conda prometheus=2.34.0; fi
-if runs discovery haproxy; then provide debian haproxy; fi
+if runs discovery haproxy proxies; then provide debian haproxy; fi
 if runs vault; then provide conda vault=2.0.1; fi
 if runs consul_template; then provide gotool "$root/compat/consul/template"; fi
 if runs npm_consul; then
@@ -100,7 +100,7 @@ if runs npm_consul; then
 fi
 if runs discovery; then
 	provide conda traefik=3.7.1 nginx=1.31.1
-elif runs nginx boot; then
+elif runs nginx boot proxies; then
 	provide debian nginx
 fi
 if runs resolvers; then

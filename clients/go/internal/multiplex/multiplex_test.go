@@ -151,6 +151,38 @@ func TestAStreamWithoutASuccessorKeepsItsLimits(t *testing.T) {
 	}
 }
 
+func TestUnrepeatableWritesUseOnlyYoungStreams(t *testing.T) {
+	simulate(t, func(e *endpoint) {
+		e.makeBusy()
+		for range 2 {
+			advance(time.Second)
+			equal(e, e.get(), multiplexed)
+		}
+		e.allow.IsRepeatable = false
+		equal(e, e.get(), ordinary)
+		// Each second has a successor.
+		for range 5 {
+			count := len(e.opened())
+			for range busyCallCount + 1 {
+				e.get()
+			}
+			equal(e, len(e.opened()), count+1)
+			equal(e, e.get(), multiplexed)
+			advance(time.Second)
+		}
+	})
+}
+
+func TestACallNoticesAnExpiredStreamBeforeTheTimerDoes(t *testing.T) {
+	simulate(t, func(e *endpoint) {
+		e.makeBusy()
+		advance(checkInterval / 2)
+		equal(e, e.get(), multiplexed)
+		advance(idleMax)
+		equal(e, e.get(), ordinary)
+	})
+}
+
 func TestAStalledStreamOnlyFinishesItsCalls(t *testing.T) {
 	simulate(t, func(e *endpoint) {
 		s := e.makeBusy()
@@ -198,6 +230,7 @@ func TestAProxyGetsOnlyRepeatableCallsOnTheStream(t *testing.T) {
 	for _, name := range []string{"server", "via"} {
 		simulate(t, func(e *endpoint) {
 			e.header = metadata.Pairs(name, "proxy")
+			e.allow.IsRepeatable = false
 			e.makeBusy()
 			equal(e, e.get(), ordinary)
 			e.allow.IsRepeatable = true

@@ -30,6 +30,8 @@ const (
 	streamBytesMax, ageMax, idleMax = 512 << 10, 10 * time.Second, 2 * time.Second
 	// A busy stream gets a successor after successorBytes or successorAge.
 	successorBytes, successorAge = 384 << 10, 9 * time.Second
+	// The ages for writes that are not safe to repeat. HAProxy and Traefik add no header, but may cut a stream a few seconds after a reload.
+	unrepeatableAgeMax, unrepeatableSuccessorAge = 2 * time.Second, time.Second
 	// stallMax is how long a call may get no data. Behind a proxy, other calls may then reach a better member without this stream.
 	stallMax = time.Second
 	// checkInterval is the precision of these times.
@@ -161,17 +163,25 @@ func (s *stream) run(ctx context.Context, c *call) *tenurepb.CallResult {
 func (s *stream) add(c *call) (p *pendingCall, isAlone bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byteCount+c.byteCount >= streamBytesMax {
+	now := time.Now()
+	// After a pause of the process, callers can run before supervise does.
+	if s.byteCount+c.byteCount >= streamBytesMax || s.hasExpired(now) {
 		s.retire()
 	}
 	if !s.hasRoom(c.WaitFor != nil) {
 		return nil, false
 	}
+	if age := now.Sub(s.openedAt); !c.IsRepeatable && age >= unrepeatableSuccessorAge {
+		s.phase = expiring
+		if age >= unrepeatableAgeMax {
+			return nil, false
+		}
+	}
 	if s.byteCount += c.byteCount; s.byteCount >= successorBytes {
 		s.phase = expiring
 	}
 	s.lastID++
-	s.usedAt = time.Now()
+	s.usedAt = now
 	c.wire.Id = s.lastID
 	p = &pendingCall{call: c, updated: make(chan struct{}, 1), dueAt: s.usedAt}
 	if c.WaitFor != nil {
@@ -373,17 +383,22 @@ func (s *stream) supervise() {
 func (s *stream) checkTimes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch age := time.Since(s.openedAt); {
+	switch {
 	case s.phase == retired:
 		// The server normally ends the stream first. This also cancels the calls that were abandoned after the half-close.
 		if !s.hasCallers() && (len(s.pending) > 0 || time.Since(s.usedAt) >= idleMax+stallMax) {
 			s.abort()
 		}
-	case age >= ageMax, time.Since(s.usedAt) >= idleMax, s.isStalled():
+	case s.hasExpired(time.Now()), s.isStalled():
 		s.retire()
-	case age >= successorAge:
+	case time.Since(s.openedAt) >= successorAge:
 		s.phase = expiring
 	}
+}
+
+// hasExpired needs the mutex.
+func (s *stream) hasExpired(now time.Time) bool {
+	return now.Sub(s.openedAt) >= ageMax || now.Sub(s.usedAt) >= idleMax
 }
 
 // isStalled needs the mutex.

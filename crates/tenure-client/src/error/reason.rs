@@ -311,6 +311,12 @@ pub(crate) fn is_outdated_write_id(status: &Status) -> bool {
     status.code() == Code::FailedPrecondition && status.message() == "tenure: the write ID is out of date"
 }
 
+/// Recognizes hyper's error for a request that it has not passed to an HTTP/2 connection. The first requests after a GOAWAY get it, for
+/// example when a proxy reloads. tonic does not export its type, and also uses the code `CANCELLED` for requests that were sent.
+pub(super) fn is_unsent(error: &dyn std::error::Error) -> bool {
+    error.to_string() == "operation was canceled"
+}
+
 /// Recognizes tonic's errors for a response that a proxy has reset after its headers.
 pub(super) fn is_cut_off(status: &Status) -> bool {
     ["protocol error: missing grpc-status", "Unexpected EOF decoding stream"]

@@ -1,6 +1,7 @@
 //! A proxy like nginx's `grpc_pass`. It sends each call to the next member, on a new connection, and never notices that one is silent.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -12,7 +13,7 @@ use hyper::{Request, Response, StatusCode, client, server};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::DuplexStream;
 use tokio::net::UnixStream;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tonic::body::Body;
 
 /// What a proxy does with streams of `Calls.Multiplex`.
@@ -21,6 +22,8 @@ pub enum MultiplexRoute {
     Passes,
     /// Adds the response header `via`.
     NamesProxy,
+    /// Passes it, and then sends GOAWAY on all connections, as in a reload.
+    Drains,
     /// Responds with an error page.
     Missing,
     /// Never responds.
@@ -34,6 +37,7 @@ pub(crate) struct GrpcProxy {
     dropped_headers: &'static [&'static str],
     multiplex_route: MultiplexRoute,
     call_count: AtomicUsize,
+    drain: Notify,
 }
 
 impl GrpcProxy {
@@ -42,7 +46,13 @@ impl GrpcProxy {
         dropped_headers: &'static [&'static str],
         multiplex_route: MultiplexRoute,
     ) -> Arc<GrpcProxy> {
-        Arc::new(GrpcProxy { endpoints, dropped_headers, multiplex_route, call_count: AtomicUsize::new(0) })
+        Arc::new(GrpcProxy {
+            endpoints,
+            dropped_headers,
+            multiplex_route,
+            call_count: AtomicUsize::new(0),
+            drain: Notify::new(),
+        })
     }
 
     pub(crate) async fn serve(
@@ -58,7 +68,17 @@ impl GrpcProxy {
                 }
             });
             let http = server::conn::http2::Builder::new(TokioExecutor::new());
-            tokio::spawn(http.serve_connection(TokioIo::new(connection), service));
+            let serving = http.serve_connection(TokioIo::new(connection), service);
+            let proxy = Arc::clone(&self);
+            tokio::spawn(async move {
+                let mut serving = pin!(serving);
+                tokio::select! {
+                    biased;
+                    ended = &mut serving => return ended,
+                    () = proxy.drain.notified() => serving.as_mut().graceful_shutdown(),
+                }
+                serving.await
+            });
         }
     }
 
@@ -69,7 +89,7 @@ impl GrpcProxy {
             tracing::info!(?route, "a stream of calls opens");
         }
         let bytes_max = match route {
-            MultiplexRoute::Passes | MultiplexRoute::NamesProxy => usize::MAX,
+            MultiplexRoute::Passes | MultiplexRoute::NamesProxy | MultiplexRoute::Drains => usize::MAX,
             MultiplexRoute::LimitsBytes(bytes_max) => bytes_max,
             MultiplexRoute::Missing => return None,
             MultiplexRoute::Silent => std::future::pending().await,
@@ -87,6 +107,8 @@ impl GrpcProxy {
         let mut response = member.send_request(request).await.ok()?;
         if route == MultiplexRoute::NamesProxy {
             response.headers_mut().insert(VIA, HeaderValue::from_static("2 proxy"));
+        } else if route == MultiplexRoute::Drains {
+            self.drain.notify_waiters();
         }
         Some(response.map(Body::new))
     }

@@ -32,6 +32,10 @@ const IDLE_MAX: Duration = Duration::from_secs(2);
 const SUCCESSOR_BYTES: usize = 384 << 10;
 const SUCCESSOR_AGE: Duration = Duration::from_secs(8);
 
+/// The ages for writes that are not safe to repeat. HAProxy and Traefik add no header, but may cut a stream a few seconds after a reload.
+const UNREPEATABLE_AGE_MAX: Duration = Duration::from_secs(2);
+const UNREPEATABLE_SUCCESSOR_AGE: Duration = Duration::from_secs(1);
+
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A stream gets no more calls if one has been silent for this long. Behind a proxy, other calls may reach a member that works.
@@ -54,6 +58,7 @@ pub(super) struct NewCall {
 pub(super) struct Stream {
     opened_at: Instant,
     used_at: Instant,
+    successor_age: Duration,
     /// Since when it accepts no calls.
     closed_at: Option<Instant>,
     /// `None` until the server is ready.
@@ -92,6 +97,7 @@ impl Stream {
         Stream {
             opened_at: now,
             used_at: now,
+            successor_age: SUCCESSOR_AGE,
             closed_at: None,
             call_count_max: None,
             is_proxied: false,
@@ -120,7 +126,17 @@ impl Stream {
     pub(super) fn needs_successor(&self, now: Instant) -> bool {
         self.closed_at.is_some()
             || self.sent_bytes >= SUCCESSOR_BYTES
-            || now >= self.opened_at + SUCCESSOR_AGE
+            || now >= self.opened_at + self.successor_age
+    }
+
+    /// Whether a write that is not safe to repeat may use this stream. If a proxy cut the stream, its outcome would be unknown. Such writes
+    /// also make the successor due earlier.
+    pub(super) fn admit_unrepeatable(&mut self, now: Instant) -> bool {
+        if self.is_proxied {
+            return false;
+        }
+        self.successor_age = UNREPEATABLE_SUCCESSOR_AGE;
+        now < self.opened_at + UNREPEATABLE_AGE_MAX
     }
 
     pub(super) fn call_count(&self) -> usize {

@@ -88,8 +88,7 @@ impl StreamSet {
         let (number, stream) = self.by_number.iter_mut().find(|(_, stream)| stream.accepts_calls(now))?;
         let count_max = stream.call_count_max?;
         let has_room = call_count < count_max && (new.call.wait_for.is_none() || wait_count < count_max / 2);
-        // A proxy may cut a stream by rules of its own, and the outcome of its writes would be unknown.
-        let is_safe = new.is_repeatable || !stream.is_proxied;
+        let is_safe = new.is_repeatable || stream.admit_unrepeatable(now);
         (has_room && is_safe).then(|| CallId { stream_number: *number, id: stream.add(new, caller, now) })
     }
 

@@ -188,6 +188,7 @@ fn a_stream_is_replaced_without_a_gap_before_it_is_old_or_large() {
     for (value_len, pause) in [(1, SECOND / 15), (3000, Duration::ZERO)] {
         simulate(async move || {
             let (cluster, client) = start_with_proxy(1, MultiplexRoute::LimitsBytes(512 << 10)).await;
+            let client = client.with_write_ids();
             let writes = async {
                 for _ in 0..300 {
                     put(&client, &"v".repeat(value_len)).await;
@@ -201,12 +202,42 @@ fn a_stream_is_replaced_without_a_gap_before_it_is_old_or_large() {
 }
 
 #[test]
+fn unrepeatable_writes_use_only_young_streams() {
+    simulate(async || {
+        let (cluster, client) = start().await;
+        for _ in 0..2 {
+            sleep(SECOND).await;
+            assert_eq!(multiplexed_in(&cluster, get(&client)).await, 1);
+        }
+        assert_eq!(multiplexed_in(&cluster, put(&client, "v")).await, 0);
+        make_busy(&client).await;
+        let writes = async {
+            for _ in 0..100 {
+                put(&client, "v").await;
+                sleep(MOMENT).await;
+            }
+        };
+        assert_eq!(multiplexed_in(&cluster, writes).await, 100, "each successor is ready in time");
+    });
+}
+
+#[test]
 fn a_burst_stays_within_the_bytes_of_a_stream() {
     simulate(async || {
         let (cluster, client) = start_with_proxy(1, MultiplexRoute::LimitsBytes(512 << 10)).await;
         let value = "v".repeat(4000);
         join_all((0..150).map(|_| put(&client, &value))).await;
         assert_eq!(version(&cluster).await, 150);
+    });
+}
+
+#[test]
+fn writes_succeed_while_a_proxy_drains_their_connection() {
+    simulate(async || {
+        let (cluster, client) = start_with_proxy(1, MultiplexRoute::Drains).await;
+        put(&client, "multiplexed").await;
+        put(&client.without_multiplexing(), "ordinary").await;
+        assert_eq!(version(&cluster).await, 2);
     });
 }
 
