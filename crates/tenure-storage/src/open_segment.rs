@@ -7,6 +7,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::sync::LazyLock;
 
 use crate::{files, os};
 
@@ -16,6 +17,9 @@ const BLOCK_BYTES: usize = 4096;
 const WRITE_BYTES_MAX: usize = 4 << 20;
 /// How many zeros one write has at most.
 const FILL_BYTES_MAX: u64 = 1 << 20;
+
+/// Shared, because the allocator would keep the freed buffer of each thread that has filled a file.
+static ZEROS: LazyLock<&[u8]> = LazyLock::new(|| aligned(Box::leak(Box::default()), FILL_BYTES_MAX as usize));
 
 pub(crate) struct OpenSegment {
     file: File,
@@ -56,10 +60,9 @@ impl OpenSegment {
         let mut len = self.file.metadata()?.len().next_multiple_of(BLOCK_BYTES as u64).min(bytes);
         self.fill_cached(len)?;
         let blocks_end = bytes - bytes % BLOCK_BYTES as u64;
-        let mut zeros = Vec::new();
         while self.may_be_direct && len < blocks_end {
             let step = (blocks_end - len).min(FILL_BYTES_MAX);
-            self.write_blocks(aligned(&mut zeros, step as usize), len, true)?;
+            self.write_blocks(&ZEROS[..step as usize], len, true)?;
             len += step;
         }
         self.fill_cached(bytes)
