@@ -88,11 +88,10 @@ impl Dispatcher {
     }
 
     /// Starts to count a multiplexed call, whose whole request has arrived. Its stream calls the service.
-    pub(crate) fn begin_multiplexed(&self, head: &mut Parts, request_bytes: usize) -> Call {
+    pub(crate) fn begin_multiplexed(&self, head: &mut Parts) -> Call {
         let method = self.metrics.grpc.find(head.uri.path()).expect("all multiplexed methods are counted");
         let call = self.begin(method, &head.headers);
         head.extensions.insert(Arc::clone(&call.caller));
-        self.metrics.grpc.received(method, 1, request_bytes as u64);
         call
     }
 
@@ -113,13 +112,21 @@ impl Dispatcher {
 pub(crate) struct Call {
     metrics: Arc<Metrics>,
     method: usize,
-    pub(crate) caller: Arc<Caller>,
+    caller: Arc<Caller>,
     started: Instant,
     is_read_only: bool,
     over: bool,
 }
 
 impl Call {
+    /// Counts a request that needs no body, when the service gets it.
+    pub(crate) fn count_received(&self, request_bytes: usize) {
+        self.metrics.grpc.received(self.method, 1, request_bytes as u64);
+        if let Some(client) = self.caller.client() {
+            client.received_bytes.add(request_bytes as u64);
+        }
+    }
+
     /// Ends the call with a message that needs no body, and the extensions of its response.
     pub(crate) fn succeed(mut self, response_bytes: usize, extensions: &Extensions) {
         self.is_read_only = extensions.get::<ReadOnly>().is_some();

@@ -75,7 +75,11 @@ impl Leases {
     ) -> Result<Response<pb::GrantResponse>, Status> {
         let Context { limits, response_memory, .. } = &self.ctx;
         let lacks_secret: Vec<bool> = request.leases.iter().map(|lease| lease.secret.is_empty()).collect();
-        let leases = from_proto::grants(request, request_bytes, limits.max_request_bytes)?;
+        // Refused leases count too. A small request can have thousands, and each gets its own error text.
+        let lease_bytes = request.leases.len() * LEASE_BYTES;
+        let request_bytes_max = limits.max_request_bytes;
+        let check = move |request| from_proto::grants(request, request_bytes, request_bytes_max);
+        let leases = Weighed::new(request, lease_bytes).map(check).await??;
         let has_secret =
             leases.iter().map(|asked| asked.as_ref().is_ok_and(|asked| !asked.secret.is_empty()));
         if writer.has_write_id() && has_secret.zip(lacks_secret).any(|(has, lacked)| has && lacked) {
@@ -108,7 +112,7 @@ impl Leases {
         budget.spend(granted.iter().flatten().filter_map(|granted| current.get(&granted.id)))?;
 
         let header = Some(self.ctx.header(header));
-        let bytes = current.len() * LEASE_BYTES + budget.used_bytes;
+        let bytes = lease_bytes + budget.used_bytes;
         // The leases are granted, so the request must not fail now, even if there is not enough memory for the response in time.
         let held = response_memory.take(bytes).await.ok().flatten();
         let make = move |current: ById| {

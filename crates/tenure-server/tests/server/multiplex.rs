@@ -6,7 +6,9 @@ use bytes::Bytes;
 use prost::Message;
 use tenure_proto::etcdserverpb as pb;
 use tenure_proto::leases::calls_client::CallsClient;
-use tenure_proto::leases::{Call, CallMetadata, CallResult, CallWait, MultiplexRequest, MultiplexResponse};
+use tenure_proto::leases::{
+    self, Call, CallMetadata, CallResult, CallWait, MultiplexRequest, MultiplexResponse,
+};
 use tenure_proto::multiplex::METHODS;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -95,6 +97,10 @@ fn call(method: &'static str, request: &impl Message) -> Call {
     Call { method: method.into(), request: request.encode_to_vec().into(), ..Default::default() }
 }
 
+fn decode<M: Message + Default>(response: Bytes) -> M {
+    M::decode(response).expect("it is valid")
+}
+
 pub(super) fn write(key: impl Into<Bytes>) -> Call {
     call("/etcdserverpb.KV/Put", &put_of(key, ""))
 }
@@ -165,11 +171,62 @@ async fn a_call_that_fails_or_is_declined_affects_no_other() {
         assert!(stream.ask(call(method, &())).await.declined, "{method}");
     }
     assert!(stream.ask(with("grpc-encoding", "gzip", write("a"))).await.declined);
-    for method in METHODS {
-        let code = status(&stream.ask(call(method, &())).await).map_err(|error| error.code());
-        assert_ne!(code, Err(Code::Unimplemented), "{method}");
-    }
     assert_eq!(served.keys().await, [""; 0]);
+
+    // Only the read of `keys` counts as received, because the gate has refused the other.
+    let labels = r#"grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary""#;
+    until(&served, &format!("grpc_server_msg_received_total{{{labels}}} 1")).await;
+}
+
+#[tokio::test]
+async fn each_method_reaches_its_service() {
+    let served = Served::start().await;
+    let mut stream = Multiplex::open(&served).await;
+    let mut uncalled = METHODS.to_vec();
+    let mut ask = async |call: Call| {
+        uncalled.retain(|method| call.method != method);
+        let result = stream.ask(call).await;
+        status(&result).expect("the call succeeds");
+        result.response
+    };
+    ask(write("a")).await;
+    assert_eq!(decode::<pb::RangeResponse>(ask(read("a")).await).count, 1);
+    assert!(decode::<pb::TxnResponse>(ask(call("/etcdserverpb.KV/Txn", &())).await).succeeded);
+    let delete = pb::DeleteRangeRequest { key: "a".into(), ..Default::default() };
+    ask(call("/etcdserverpb.KV/DeleteRange", &delete)).await;
+    assert_eq!(served.keys().await, [""; 0]);
+
+    ask(call("/etcdserverpb.Lease/LeaseGrant", &pb::LeaseGrantRequest { id: 1, ttl: 600 })).await;
+    let query = pb::LeaseTimeToLiveRequest { id: 1, keys: false };
+    let lease = ask(call("/etcdserverpb.Lease/LeaseTimeToLive", &query)).await;
+    assert_eq!(decode::<pb::LeaseTimeToLiveResponse>(lease).granted_ttl, 600);
+    ask(call("/etcdserverpb.Lease/LeaseRevoke", &pb::LeaseRevokeRequest { id: 1 })).await;
+
+    let grants =
+        ["/tenure.v1.Leases/Grant", "/tenure.v1.Leases/GrantReserved", "/tenure.v1.Leases/GrantHolderOnly"];
+    for (method, id) in grants.into_iter().zip(2..) {
+        let leases = vec![leases::NewLease { id, ttl_ms: 600_000, ..Default::default() }];
+        ask(call(method, &leases::GrantRequest { leases })).await;
+    }
+    let revoke = leases::RevokeRequest { ids: vec![1, 2], ..Default::default() };
+    let revoked: leases::RevokeResponse = decode(ask(call("/tenure.v1.Leases/Revoke", &revoke)).await);
+    assert_eq!(revoked.not_found, [1]);
+    let list: leases::ListResponse = decode(ask(call("/tenure.v1.Leases/List", &())).await);
+    assert_eq!(list.leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [3, 4]);
+    assert_eq!(uncalled, [""; 0]);
+}
+
+#[tokio::test]
+async fn unread_refusals_of_leases_count_towards_the_memory_for_responses() {
+    let served = Served::start().await;
+    let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");
+    let client = CallsClient::new(endpoint.initial_stream_window_size(100).connect_lazy());
+    let mut unread = Multiplex::open_with(client, &[]).await.expect("a stream");
+    let leases = vec![leases::NewLease::default(); 3000];
+    unread.send(vec![call("/tenure.v1.Leases/Grant", &leases::GrantRequest { leases })]);
+    until(&served, "tenure_responses_held_bytes 900000").await;
+    drop(unread);
+    until(&served, "tenure_responses_held_bytes 0").await;
 }
 
 #[tokio::test]

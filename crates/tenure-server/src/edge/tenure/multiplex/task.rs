@@ -75,15 +75,13 @@ impl Runner {
             Box::pin(self.wait(wait, &head, call)).await?;
         }
         let request = mem::take(&mut call.request);
-        let counted = self.dispatcher.begin_multiplexed(&mut head, request.len());
+        let counted = self.dispatcher.begin_multiplexed(&mut head);
         let deadline = match call.timeout_ms {
             0 => Deadline::Never,
             ms => Deadline::In(Duration::from_millis(ms)),
         };
         let served = gate::pass(&self.ctx, &mut head, deadline, |head, user| {
-            if let Some(client) = counted.caller.client() {
-                client.received_bytes.add(request.len() as u64);
-            }
+            counted.count_received(request.len());
             self.methods.call(&self.ctx, head, request, user)
         });
         let responding = match served.await {
