@@ -198,7 +198,7 @@ impl Pace {
     /// The renewal must not wait. It takes all waiting renewals along.
     pub const AT_ONCE: Pace = Pace::Stated { delay_max: Nanos::ZERO };
 
-    /// One of the paces, for tests with arbitrary input. Half of them can wait long.
+    /// One of the paces, for tests with arbitrary input. Half of them can wait long. Below 6, none is stated.
     pub fn arbitrary(number: u64) -> Pace {
         match number % 12 {
             0 => Pace::Blocked,

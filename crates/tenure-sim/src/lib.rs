@@ -163,6 +163,7 @@ impl Setup {
 /// Runs a seed, with a deliberate bug if `bug` is set.
 pub fn run(workload: Workload, seed: u64, bug: Option<Bug>, verbose: bool) -> Run {
     let Setup { mut world, mut rng, clients, changing } = Setup::new(workload, seed, bug);
+    world.has_stated_delays = seed % 2 == 1;
     world.trace.verbose = verbose;
     let mut roles = match clients {
         Workload::Mixed | Workload::Pairs | Workload::Upgrades | Workload::Values => cast(&mut rng, changing),

@@ -177,6 +177,8 @@ pub struct World {
     /// When the faults end.
     pub(crate) heal_at: u64,
     pub(crate) end_at: u64,
+    /// Whether some renewals say how long they may wait. Otherwise, all clients behave like those of etcd.
+    pub(crate) has_stated_delays: bool,
     pub trace: Trace,
     heap: BinaryHeap<Reverse<Entry>>,
     sequence: u64,
@@ -237,6 +239,7 @@ impl World {
             trace: Trace::default(),
             heap: BinaryHeap::new(),
             sequence: 0,
+            has_stated_delays: false,
             members: members.into_iter().map(|member| (member.id.0, member)).collect(),
             links: Links::new(faults.network),
             journal: Journal::default(),

@@ -87,7 +87,7 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 
 #[test]
 fn finds_a_wrong_result_of_a_renewal_that_passes_a_long_entry() {
-    finds(Bug::ForecastNotCapped, 75, &["L1"]);
+    finds(Bug::ForecastNotCapped, 85, &["L1"]);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn finds_leases_that_a_cpu_limit_stretches() {
 
 #[test]
 fn finds_leases_that_expire_before_the_sockets_are_read() {
-    finds(Bug::ExpiryRightAfterPause, 59, &["L18"]);
+    finds(Bug::ExpiryRightAfterPause, 23, &["L18"]);
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn finds_a_write_that_a_slow_disk_fails_early() {
 
 #[test]
 fn finds_a_progress_notification_before_its_events() {
-    finds(Bug::NoteBeforeEvents, 1, &["W6", "W7"]);
+    finds(Bug::NoteBeforeEvents, 13, &["W6", "W7"]);
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn finds_a_jump_that_is_lost_with_the_first_leader() {
 
 #[test]
 fn finds_a_retry_that_does_not_wait_for_caches() {
-    finds_in(Workload::Caches, Bug::RetryNotAwaited, 3, &["H1"]);
+    finds_in(Workload::Caches, Bug::RetryNotAwaited, 1, &["H1"]);
 }
 
 #[test]

@@ -17,6 +17,8 @@ use crate::promises::channel;
 const TTL: Duration = Duration::from_secs(10);
 /// Enough for two commits through a follower.
 const COMMIT: Duration = Duration::from_millis(25);
+/// A read through a follower has four messages. Each takes up to 1 ms, and its timer is up to 1 ms late.
+const READ: Duration = Duration::from_millis(8);
 
 fn new_lease() -> NewLease {
     NewLease { ttl_ms: TTL.as_millis() as u64, ..NewLease::default() }
@@ -78,7 +80,8 @@ fn a_caller_does_not_wait_even_if_it_renews_on_a_timer() {
                 sleep(TTL / 7).await;
                 let took = match round / 3 {
                     0 => duration_of(client.keep_alive_once(id)).await,
-                    1 => duration_of(client.renew_leases(&[id])).await,
+                    // It also lists the lease.
+                    1 => duration_of(client.renew_leases(&[id])).await.saturating_sub(READ),
                     _ => duration_of(renewals.renew(&[id], None)).await,
                 };
                 assert!(took < COMMIT, "{took:?} in round {round} at {member}");

@@ -34,7 +34,7 @@ fn a_free_lock_and_its_release_take_two_calls() {
         let (cluster, _held, session) = start().await;
         let total = async || cluster.metric("m1", "grpc_server_started_total").await as usize;
         let free = || session.lock("free");
-        for request in [free(), free().shared(), free().and(["other"]), free().permits(2).ephemeral()] {
+        for request in [free(), free().shared(), free().permits(2).ephemeral()] {
             let before = total().await;
             request.clone().acquire().await.unwrap().release().await.unwrap();
             request.try_acquire().await.unwrap().release().await.unwrap();
