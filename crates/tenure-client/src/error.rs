@@ -8,7 +8,7 @@ use std::{fmt, time::Duration};
 
 use tonic::{Code, Status};
 
-use self::reason::{is_cut_off, is_timeout, is_unsent, is_unsupported, root_cause, speaks_no_grpc};
+use self::reason::{is_cut_off, is_timeout, is_unsupported, root_cause, speaks_no_grpc};
 use crate::lease_id::LeaseId;
 
 pub use self::denial::last_missing_permission;
@@ -321,7 +321,7 @@ impl Failure {
         };
         let mut source = Some(first);
         while let Some(error) = source {
-            if error.is::<tonic::ConnectError>() || is_unsent(error) {
+            if error.is::<tonic::ConnectError>() {
                 return Failure::NotSent;
             }
             source = error.source();

@@ -153,7 +153,7 @@ fn finds_leases_that_expire_before_the_sockets_are_read() {
 
 #[test]
 fn finds_steps_that_expire_nothing_under_a_cpu_limit_with_a_slow_disk() {
-    finds_in(Workload::Pairs, Bug::StepsMissExpiry, 813, &["L2"]);
+    finds_in(Workload::Pairs, Bug::StepsMissExpiry, 1216, &["L2"]);
 }
 
 #[test]

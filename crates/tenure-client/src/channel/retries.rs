@@ -2,7 +2,10 @@
 
 use tonic::{Code, Status};
 
-use crate::error::{Failure, Reason, reason::is_outdated_write_id};
+use crate::error::{
+    Failure, Reason,
+    reason::{is_outdated_write_id, is_unsent},
+};
 
 /// Whether a request can be retried if the outcome of the first attempt is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +76,10 @@ impl RetryDecision {
         };
         RetryDecision {
             leaves_member: is_unavailable || is_refused,
-            is_untouched: failure == Failure::NotSent || is_refused || is_limited(status),
+            is_untouched: failure == Failure::NotSent
+                || is_unsent(status)
+                || is_refused
+                || is_limited(status),
         }
     }
 }

@@ -313,8 +313,9 @@ pub(crate) fn is_outdated_write_id(status: &Status) -> bool {
 
 /// Recognizes hyper's error for a request that it has not passed to an HTTP/2 connection. The first requests after a GOAWAY get it, for
 /// example when a proxy reloads. tonic does not export its type, and also uses the code `CANCELLED` for requests that were sent.
-pub(super) fn is_unsent(error: &dyn std::error::Error) -> bool {
-    error.to_string() == "operation was canceled"
+pub(crate) fn is_unsent(status: &Status) -> bool {
+    std::iter::successors(std::error::Error::source(status), |error| error.source())
+        .any(|error| error.to_string() == "operation was canceled")
 }
 
 /// Recognizes tonic's errors for a response that a proxy has reset after its headers.
