@@ -92,8 +92,50 @@ pub(super) fn is_limited(status: &Status) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tenure_proto::etcdserverpb::{PutRequest, kv_client::KvClient};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tonic::transport::Endpoint;
+
     use super::*;
     use crate::ClientError;
+
+    /// The error of a put, if the server answers it with this HTTP/2 frame, and then closes the connection.
+    async fn error_after(frame: &[u8]) -> Status {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = Endpoint::from_shared(format!("http://{}", listener.local_addr().unwrap())).unwrap();
+        let server = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+            socket.write_all(&settings).await.unwrap();
+            let mut received = Vec::new();
+            while !received.ends_with(b"the key") {
+                received.push(socket.read_u8().await.unwrap());
+            }
+            socket.write_all(frame).await.unwrap();
+            socket.shutdown().await.unwrap();
+            socket
+        };
+        let mut client = KvClient::new(endpoint.connect_lazy());
+        let put = client.put(PutRequest { key: "the key".into(), ..PutRequest::default() });
+        tokio::join!(put, server).0.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_write_is_repeated_only_if_the_server_has_not_accepted_its_stream() {
+        let go_away = |last_stream| vec![0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_stream, 0, 0, 0, 0];
+        let reset = |reason| [&[0, 0, 4, 3, 0, 0, 0, 0, 1][..], &u32::from(reason).to_be_bytes()].concat();
+        for (frame, is_untouched) in [
+            (go_away(0), true),
+            (go_away(1), false),
+            (reset(h2::Reason::REFUSED_STREAM), true),
+            (reset(h2::Reason::NO_ERROR), false),
+            (reset(h2::Reason::CANCEL), false),
+        ] {
+            let status = error_after(&frame).await;
+            assert_eq!(RetryDecision::of(&status, false).is_untouched, is_untouched, "{status:?}");
+        }
+    }
 
     #[test]
     fn a_request_that_does_not_fit_the_memory_is_not_repeated() {

@@ -311,11 +311,18 @@ pub(crate) fn is_outdated_write_id(status: &Status) -> bool {
     status.code() == Code::FailedPrecondition && status.message() == "tenure: the write ID is out of date"
 }
 
-/// Recognizes hyper's error for a request that it has not passed to an HTTP/2 connection. The first requests after a GOAWAY get it, for
-/// example when a proxy reloads. tonic does not export its type, and also uses the code `CANCELLED` for requests that were sent.
+/// Whether HTTP/2 guarantees that the server has not started a request. This happens around a GOAWAY, for example when a proxy reloads.
 pub(crate) fn is_unsent(status: &Status) -> bool {
-    std::iter::successors(std::error::Error::source(status), |error| error.source())
-        .any(|error| error.to_string() == "operation was canceled")
+    let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());
+    causes.any(|error| match error.downcast_ref::<h2::Error>() {
+        // h2 reports a graceful GOAWAY only to the streams that the server has not accepted.
+        Some(error) if error.is_go_away() => {
+            error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+        }
+        Some(error) => error.is_remote() && error.reason() == Some(h2::Reason::REFUSED_STREAM),
+        // hyper has not passed the request to a connection. tonic also uses the code `CANCELLED` for requests that were sent.
+        None => error.to_string() == "operation was canceled",
+    })
 }
 
 /// Recognizes tonic's errors for a response that a proxy has reset after its headers.
