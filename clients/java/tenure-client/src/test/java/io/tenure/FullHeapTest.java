@@ -16,6 +16,7 @@ import io.tenure.cache.CacheOptions;
 import io.tenure.internal.leases.RunningWork;
 import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Log;
 import io.tenure.internal.runtime.Loop;
 import io.tenure.services.Check;
@@ -64,6 +65,22 @@ class FullHeapTest extends ServerFixture {
     @Test
     void anInterruptNeedsNoMemory() throws Exception {
         runInSmallHeap(LateInterrupt.class);
+    }
+
+    /** Several threads can report the same full heap, one after the other. The program may have continued after the first repair. */
+    @Test
+    void aCallThatWaitsForARepairSucceeds() throws Exception {
+        Loop loop = new Loop();
+        try {
+            CompletableFuture<String> call = new CompletableFuture<>();
+            loop.execute(() -> {
+                loop.noteError(new OutOfMemoryError());
+                Futures.forward(loop.submit(() -> CompletableFuture.completedFuture("result")), call);
+            });
+            assertThat(resultOf(call)).isEqualTo("result");
+        } finally {
+            loop.close(Clock.SECOND, () -> {});
+        }
     }
 
     private void runInSmallHeap(Class<?> main) throws Exception {

@@ -101,11 +101,17 @@ public final class Loop implements Executor {
         if (isClosed()) {
             reply.outcome.completeExceptionally(closedError());
         }
-        execute(() -> {
-            if (!reply.outcome.isDone()) {
-                Futures.when(Futures.start(() -> operation.apply(reply.cancelled)), reply::succeed, reply::fail);
-            }
-        });
+        try {
+            execute(() -> {
+                reply.hasStarted = true;
+                if (!reply.outcome.isDone()) {
+                    Futures.when(Futures.start(() -> operation.apply(reply.cancelled)), reply::succeed, reply::fail);
+                }
+            });
+        } catch (Error e) {
+            replies.remove(reply);
+            throw e;
+        }
         return reply;
     }
 

@@ -13,6 +13,8 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
     final CompletableFuture<T> outcome = new CompletableFuture<>();
     final CompletableFuture<Void> cancelled = new CompletableFuture<>();
     volatile boolean isAwaited;
+    /** Whether the loop has begun the call. Only the loop uses this. */
+    boolean hasStarted;
 
     private final Loop loop;
     private final Set<Reply<?>> pending;
@@ -51,8 +53,11 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
         }
     }
 
-    /** Ends the call after memory ran out, because its next step may have been lost. */
+    /** Ends the call after memory ran out, because its next step may have been lost. A call that is still queued has lost nothing. */
     void abort() {
+        if (!hasStarted && !loop.isClosed()) {
+            return;
+        }
         outcome.completeExceptionally(
                 new UnknownOutcomeException("the JVM ran out of memory during the call; if it was a write, read before you repeat it"));
         cancelled.complete(null);
