@@ -33,6 +33,7 @@ stage_lint() {
 	git ls-files -z '*.py' | xargs -0 pyflakes3
 	python="$(scripts/install.sh pip compat/programs/requirements.txt)"
 	(cd compat/programs && "$python/mypy")
+	"$python/mypy" --strict --cache-dir=/dev/null scripts/sizing.py
 	python="$(scripts/install.sh pip clients/python/requirements.txt)"
 	"$python/ruff" check --quiet --no-cache compat/programs
 	"$python/ruff" format --quiet --no-cache --diff compat/programs

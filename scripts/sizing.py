@@ -12,7 +12,8 @@ Options reduce a load that this machine cannot carry, and the output names them.
 missed, and 2 if memory, disk space or file descriptors do not suffice.
 """
 
-import argparse
+from __future__ import annotations
+
 import base64
 import contextlib
 import json
@@ -27,8 +28,13 @@ import sys
 import tempfile
 import time
 import urllib.request
+from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NoReturn, TypeVar
+
+T = TypeVar("T")
 
 MIB = 1 << 20
 SIZES = {
@@ -66,7 +72,7 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def main():
+def main() -> None:
     options = parse_options()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     with tempfile.TemporaryDirectory() as directory, contextlib.closing(Cluster(options, Path(directory))) as cluster:
@@ -74,8 +80,8 @@ def main():
     sys.exit(0 if is_met else "a goal was missed")
 
 
-def parse_options():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def parse_options() -> Namespace:
+    parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
     loads = parser.add_subparsers(dest="load", required=True)
     defaults = {name: size | MIXED for name, size in SIZES.items()} | {"million": MILLION}
     for name, values in defaults.items():
@@ -96,7 +102,7 @@ def parse_options():
     return options
 
 
-def mixed(cluster, options):
+def mixed(cluster: Cluster, options: Namespace) -> bool:
     # Periodic compaction runs ten times per retention.
     history_mib = options.writes * min(options.seconds, 1.1 * options.retention_s) * PUT_BYTES / MIB
     data_mib = max(options.data_mib, history_mib)
@@ -109,7 +115,7 @@ def mixed(cluster, options):
     )
     fill(cluster, (data_mib - history_mib) * MIB)
 
-    def generate(workload, rate, *flags):
+    def generate(workload: str, rate: float, *flags: str) -> None:
         goals = ["--goal=errors<=0", f"--goal=throughput_per_s>={RATE_MIN * rate:.1f}"]
         cluster.generate(workload, f"--duration={options.seconds}s", "--connections=3", *flags, *goals)
 
@@ -125,12 +131,12 @@ def mixed(cluster, options):
     return cluster.report() and elections == 0
 
 
-def fill(cluster, size):
+def fill(cluster: Cluster, size: float) -> None:
     say("filling the store")
     leader = cluster.leader()
     value = base64.b64encode(os.urandom(256)).decode()
 
-    def write(number):
+    def write(number: int) -> None:
         keys = (base64.b64encode(b"fill/%030d" % (number * TXN_PUTS + at)).decode() for at in range(TXN_PUTS))
         puts = ",".join(f'{{"request_put":{{"key":"{key}","value":"{value}"}}}}' for key in keys)
         HTTP.open(f"{leader.url}/v3/kv/txn", f'{{"success":[{puts}]}}'.encode(), timeout=60).read()
@@ -144,7 +150,7 @@ def fill(cluster, size):
             cluster.check()
 
 
-def million(cluster, options):
+def million(cluster: Cluster, options: Namespace) -> bool:
     require(memory_mib=768 + options.leases / 500, disk_mib=1536 + options.leases / 500)
     cluster.start()
     before_s = options.ttl_s / 2
@@ -154,7 +160,7 @@ def million(cluster, options):
     cluster.measure("grants", lambda: cluster.wait_for_grants(options.leases))
     cluster.measure("renewals", lambda: cluster.sleep(before_s))
 
-    def fail_over():
+    def fail_over() -> None:
         end = time.monotonic() + after_s
         leader = cluster.leader()
         leader.kill()
@@ -174,52 +180,59 @@ def million(cluster, options):
 class Process:
     """It is reaped only by `kill`, so that its CPU time stays readable after it has exited."""
 
-    def __init__(self, name, command):
+    def __init__(self, name: str, command: list[str]) -> None:
         self.name = name
         self.command = command
-        self.child = None
-        self.killed_cpu_s = 0
+        self.child: subprocess.Popen[bytes] | None = None
+        self.killed_cpu_s = 0.0
 
-    def start(self):
+    @property
+    def pid(self) -> int:
+        assert self.child
+        return self.child.pid
+
+    def start(self) -> None:
         self.child = subprocess.Popen(self.command, env=ENVIRONMENT, stdout=subprocess.DEVNULL)
 
-    def kill(self):
+    def kill(self) -> None:
+        assert self.child
         self.killed_cpu_s = self.cpu_s()
         self.child.kill()
         self.child.wait()
         self.child = None
 
-    def exit_code(self):
-        exited = self.child and os.waitid(os.P_PID, self.child.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    def exit_code(self) -> int | None:
+        exited = self.child and os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
         return exited.si_status if exited else None
 
-    def cpu_s(self):
-        fields = Path(f"/proc/{self.child.pid}/stat").read_text().rpartition(")")[2].split()
+    def cpu_s(self) -> float:
+        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
         return self.killed_cpu_s + (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
-    def memory_mib(self, field):
-        return read_mib(f"/proc/{self.child.pid}/status", field)
+    def memory_mib(self, field: str) -> float:
+        return read_mib(f"/proc/{self.pid}/status", field)
 
 
 class Member(Process):
-    def __init__(self, name, command, url, directory):
+    def __init__(self, name: str, command: list[str], url: str, directory: Path) -> None:
         flags = [f"--name={name}", f"--data-dir={directory}", f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
         super().__init__(name, command + flags)
         self.url = url
         self.directory = directory
 
-    def metrics(self):
+    def metrics(self) -> dict[str, float]:
         lines = HTTP.open(f"{self.url}/metrics", timeout=60).read().decode().splitlines()
         return {name: float(value) for name, _, value in (line.rpartition(" ") for line in lines if line and line[0] != "#")}
 
-    def term(self):
+    def term(self) -> int:
         return int(json.load(HTTP.open(f"{self.url}/v3/maintenance/status", b"{}", timeout=60))["raftTerm"])
 
-    def serves(self):
+    def serves(self) -> bool:
         with contextlib.suppress(OSError):
-            return HTTP.open(f"{self.url}/v3/kv/range", b'{"key":"none"}', timeout=1).read()
+            return bool(HTTP.open(f"{self.url}/v3/kv/range", b'{"key":"none"}', timeout=1).read())
+        return False
 
-    def disk_mib(self):
+    def disk_mib(self) -> int:
         du = subprocess.run(["du", "-sm", self.directory], capture_output=True)
         return int(du.stdout.split()[0])
 
@@ -227,14 +240,14 @@ class Member(Process):
 class Cluster:
     """The members and the generators of their load."""
 
-    def __init__(self, options, directory):
+    def __init__(self, options: Namespace, directory: Path) -> None:
         self.options = options
         self.directory = directory
-        self.members = []
-        self.generators = []
-        self.rows = []
+        self.members: list[Member] = []
+        self.generators: list[Process] = []
+        self.rows: list[str] = []
 
-    def start(self, *flags):
+    def start(self, *flags: str) -> None:
         with contextlib.ExitStack() as stack:
             urls = ["http://%s:%d" % stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname() for _ in range(6)]
         peers = dict(zip(["n1", "n2", "n3"], urls[3:]))
@@ -246,36 +259,37 @@ class Cluster:
             self.members[-1].start()
         self.wait_until("the members serve", lambda: all(member.serves() for member in self.members))
 
-    def close(self):
+    def close(self) -> None:
         processes = [process for process in self.generators + self.members if process.child]
         # Otherwise, the last members would warn that the first ones are gone.
         for process in processes:
-            os.kill(process.child.pid, signal.SIGSTOP)
+            os.kill(process.pid, signal.SIGSTOP)
         for process in processes:
             process.kill()
 
-    def generate(self, workload, *flags):
+    def generate(self, workload: str, *flags: str) -> None:
         endpoints = ",".join(member.url for member in self.members)
-        command = [self.options.generator, "bench", workload, *flags, "--keep", f"--endpoints={endpoints}", "--json", self.result(workload)]
+        command = [self.options.generator, "bench", workload, *flags, "--keep", f"--endpoints={endpoints}"]
+        command.append(f"--json={self.result(workload)}")
         self.generators.append(Process(workload, command))
         self.generators[-1].start()
 
-    def result(self, workload):
+    def result(self, workload: str) -> Path:
         return self.directory / f"{workload}.json"
 
-    def leader(self):
-        def find():
+    def leader(self) -> Member:
+        def find() -> Member | None:
             return next((member for member in self.members if member.child and member.metrics()["etcd_server_is_leader"]), None)
 
         return self.wait_until("a member leads", find)
 
-    def check(self):
+    def check(self) -> None:
         require(memory_mib=0, disk_mib=0)
         for process in self.members + self.generators:
             if process.exit_code() is not None and not self.result(process.name).exists():
                 sys.exit(f"{process.name} has exited with {process.exit_code()}")
 
-    def wait_until(self, what, find, timeout_s=300):
+    def wait_until(self, what: str, find: Callable[[], T | None], timeout_s: float = 300) -> T:
         end = time.monotonic() + timeout_s
         while not (found := find()):
             self.check()
@@ -284,17 +298,17 @@ class Cluster:
             time.sleep(0.1)
         return found
 
-    def sleep(self, seconds):
+    def sleep(self, seconds: float) -> None:
         end = time.monotonic() + seconds
         self.wait_until("the time is over", lambda: time.monotonic() >= end, math.inf)
 
-    def wait_for_grants(self, count):
+    def wait_for_grants(self, count: int) -> None:
         self.wait_until("all leases are granted", lambda: self.members[0].metrics()["tenure_lease_grants_total"] >= count)
 
-    def wait_for_generators(self):
+    def wait_for_generators(self) -> None:
         self.wait_until("the generators exit", lambda: all(process.exit_code() is not None for process in self.generators), math.inf)
 
-    def measure(self, phase, run):
+    def measure(self, phase: str, run: Callable[[], None]) -> int:
         """Adds a row for each process to the report. Returns the number of elections."""
         say(f"measuring: {phase}")
         term = self.leader().term()
@@ -311,7 +325,7 @@ class Cluster:
         self.rows.append(f"| generators | {sum(cores[process] for process in self.generators):.2f} | | | | |")
         return elections
 
-    def report(self):
+    def report(self) -> bool:
         """Returns whether the generators have met their goals."""
         self.wait_for_generators()
         self.check()
@@ -325,7 +339,7 @@ class Cluster:
         return all(process.exit_code() == 0 for process in self.generators)
 
 
-def require(memory_mib, disk_mib):
+def require(memory_mib: float, disk_mib: float) -> None:
     """Exits unless this much is free in addition to the reserve."""
     directory = tempfile.gettempdir()
     for what, needed, free in [
@@ -336,37 +350,37 @@ def require(memory_mib, disk_mib):
             refuse(f"too little {what}: {needed + RESERVE_MIB:,.0f} MiB must be free, but {free:,.0f} MiB are; reduce --data-mib or --leases")
 
 
-def allow_files(count):
+def allow_files(count: int) -> None:
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit < count:
         refuse(f"a process may open {limit:,} files, but needs {count:,}; raise `ulimit -Hn`, or reduce --connections")
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
 
 
-def read_mib(path, field):
+def read_mib(path: str, field: str) -> float:
     return int(Path(path).read_text().partition(f"{field}:")[2].split()[0]) / 1024
 
 
-def timed(function):
+def timed(function: Callable[[], object]) -> float:
     start = time.monotonic()
     function()
     return time.monotonic() - start
 
 
-def say(text):
+def say(text: str) -> None:
     print(f"sizing: {time.strftime('%T')} {text}", file=sys.stderr)
 
 
-def refuse(why):
+def refuse(why: str) -> NoReturn:
     say(why)
     sys.exit(2)
 
 
-def flag(option):
+def flag(option: str) -> str:
     return "--" + option.replace("_", "-")
 
 
-def positive(text):
+def positive(text: str) -> int:
     if int(text) < 1:
         raise ValueError
     return int(text)
