@@ -42,7 +42,8 @@ SIZES = {
     "medium": dict(connections=5_000, leases=20_000, writes=500, reads=2_000, data_mib=500, memory_mib=4096, quota_mib=1024),
     "large": dict(connections=15_000, leases=100_000, writes=2_000, reads=10_000, data_mib=4096, memory_mib=20480, quota_mib=6144),
 }
-MIXED = dict(seconds=600, retention_s=600)
+# With this retention, the second half of the run includes compactions.
+MIXED = dict(seconds=600, retention_s=300)
 MILLION = dict(leases=1_000_000, batch=10_000, ttl_s=20, down_s=10)
 HELP = dict(
     connections="clients that hold leases",
