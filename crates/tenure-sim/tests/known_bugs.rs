@@ -86,6 +86,11 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 }
 
 #[test]
+fn finds_a_renewal_that_waits_longer_than_its_client_allows() {
+    finds(Bug::StatedDelayExceeded, 1, &["L28"]);
+}
+
+#[test]
 fn finds_a_wrong_result_of_a_renewal_that_passes_a_long_entry() {
     finds(Bug::ForecastNotCapped, 85, &["L1"]);
 }

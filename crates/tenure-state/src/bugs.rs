@@ -115,10 +115,12 @@ pub enum Bug {
     RenewalsProlongWait,
     /// The leader switches to a newer format although a member holds the formats.
     HoldIgnored,
+    /// L28: a renewal waits as long as its leases allow, even if its client has stated a shorter delay.
+    StatedDelayExceeded,
 }
 
 impl Bug {
-    pub const ALL: [Bug; 53] = [
+    pub const ALL: [Bug; 54] = [
         Bug::AnswerBeforeFsync,
         Bug::SkipFsync,
         Bug::CutSyncedTail,
@@ -172,6 +174,7 @@ impl Bug {
         Bug::ConfirmedEarly,
         Bug::RenewalsProlongWait,
         Bug::HoldIgnored,
+        Bug::StatedDelayExceeded,
     ];
 }
 

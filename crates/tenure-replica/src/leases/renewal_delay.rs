@@ -2,6 +2,7 @@
 //! waits for the response must not be delayed. Decision 0008 explains the rules.
 
 use tenure_state::State;
+use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::ids::{LeaseId, Nanos};
 
 use crate::input::Pace;
@@ -52,6 +53,7 @@ pub(crate) struct View<'a> {
     pub(crate) election_timeout: Nanos,
     pub(crate) lease_clock: Nanos,
     pub(crate) state: &'a State,
+    pub(crate) bugs: Bugs,
 }
 
 impl Pace {
@@ -106,7 +108,8 @@ impl Delay {
         if delay_max.is_zero() || ids.len() > STATED_LOOKUPS_MAX {
             return Delay::NONE;
         }
-        let mut wait = delay_max.min(WAIT_MAX);
+        let mut wait =
+            if view.bugs.has(Bug::StatedDelayExceeded) { WAIT_MAX } else { delay_max.min(WAIT_MAX) };
         for id in ids {
             match Timing::of(*id, view) {
                 // A child without a TTL cannot be renewed too late.

@@ -160,6 +160,7 @@ impl Replica {
             election_timeout: self.config.election_timeout,
             lease_clock: self.lease_clock(),
             state: &self.state,
+            bugs: self.bugs,
         }
     }
 
