@@ -16,7 +16,8 @@ pub fn default_endpoints() -> Vec<String> {
 }
 
 pub(super) fn allows_multiplexing() -> bool {
-    env::var_os("TENURE_MULTIPLEX").is_none_or(|value| value != "0")
+    let value = env::var("TENURE_MULTIPLEX").unwrap_or_default();
+    tenure_text::switch(tenure_text::value(&value)).unwrap_or(true)
 }
 
 fn endpoints_in(list: &str) -> Vec<String> {

@@ -90,7 +90,7 @@ fn a_graceful_restart_repeats_no_write_and_reports_no_wrong_outcome() {
 #[test]
 fn a_variable_turns_multiplexing_off() {
     let (server, metrics) = start();
-    for value in ["0", "1"] {
+    for value in ["0", "\"Off\"\r", "1"] {
         let mut bench = server.admin().command(&["bench", "put", "--library", "--duration=1s"]);
         bench.env("TENURE_MULTIPLEX", value);
         done(bench);
