@@ -29,9 +29,11 @@ func newBriefWaits(c *claim) briefWaits {
 // next returns the delay for the next read, or nil if the claim must watch its blocker instead.
 func (w *briefWaits) next(blocker *mvccpb.KeyValue, revision int64) *tenurepb.CallWait {
 	c, leftMs := w.claim, time.Until(w.until).Milliseconds()
-	m, _ := c.lease.client.member()
+	if m, _ := c.lease.client.member(); !m.client.waitsBriefly || !m.multiplexer.CanWait() {
+		return nil
+	}
 	// A permit depends on several keys. If the last wait has ended without a change, another one could start a busy loop.
-	if leftMs < 1 || c.mode.hasPermits() || c.mayBePassedOver(blocker) || isSameVersion(blocker, w.last) || !m.multiplexer.CanWait() {
+	if leftMs < 1 || c.mode.hasPermits() || c.mayBePassedOver(blocker) || isSameVersion(blocker, w.last) {
 		return nil
 	}
 	w.last = blocker

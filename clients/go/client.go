@@ -47,6 +47,9 @@ type Client struct {
 	closeTimeout time.Duration
 	defersLogin  bool
 	multiplexes  bool
+	// waitsBriefly is false if the program has unary interceptors. They would see each wait for a lock as a slow call, and a limit on
+	// concurrent calls would then block the holder's Unlock.
+	waitsBriefly bool
 	// startedInOutage says that the login of Connect got no answer.
 	startedInOutage bool
 	// warnings has the messages of warnOnce.
@@ -106,7 +109,11 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 	c, err := newClient(options)
 	if err != nil {
 		return nil, err
-	} else if err := c.start(etcd); err != nil {
+	}
+	if config := privateField[clientv3.Config](etcd); config != nil {
+		c.waitsBriefly = hasNoUnaryInterceptor(config.DialOptions)
+	}
+	if err := c.start(etcd); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -162,6 +169,7 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.waitsBriefly = hasNoUnaryInterceptor(config.DialOptions)
 	if len(config.Endpoints) == 0 {
 		var guards []grpc.DialOption
 		config.Endpoints, guards = environment.Endpoints(c.warnOnce)

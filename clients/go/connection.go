@@ -119,7 +119,7 @@ func (l *link) Invoke(ctx context.Context, method string, request, response any,
 		}()
 	}
 	conn := l.conn.Load()
-	if first := firstAttemptIn(ctx); first != nil && l.client.multiplexes {
+	if first := firstAttemptIn(ctx); first != nil && l.client.multiplexes && conn.hasSpareStreams() {
 		parts := &responseParts{traffic: conn.traffic, ctx: ctx}
 		defer parts.end()
 		allow := multiplex.Allow{Multiplexer: l.multiplexer, IsRepeatable: first.isRepeatable, WaitFor: first.waitFor, OnPart: parts.note}

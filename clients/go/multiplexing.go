@@ -6,8 +6,12 @@ import (
 	"context"
 	"os"
 	"reflect"
+	"slices"
+	"strings"
+	"unicode"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tenure/tenure/clients/go/internal/multiplex"
 	"github.com/tenure/tenure/clients/go/tenurepb"
@@ -19,7 +23,15 @@ func WithoutMultiplexing() Option {
 	return func(c *Client) { c.multiplexes = false }
 }
 
-func multiplexesByDefault() bool { return os.Getenv("TENURE_MULTIPLEX") != "0" }
+// multiplexesByDefault accepts the same words as the switches of the program tenure. A file of variables may add quotes and spaces.
+func multiplexesByDefault() bool {
+	value := strings.TrimFunc(os.Getenv("TENURE_MULTIPLEX"), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
+	return !slices.Contains([]string{"0", "f", "false", "no", "off"}, strings.ToLower(value))
+}
+
+// hasSpareStreams is false if a shared stream could take the last stream that ordinary calls need. gRPC does not show the limit of a
+// connection. Servers and proxies often allow 100 streams, the minimum that HTTP/2 recommends.
+func (c *connection) hasSpareStreams() bool { return c.streamCount.Load() < 90 }
 
 // firstAttempt marks the context of a request's first attempt. Retries, hedged copies and probes lack it, so they do not depend on a stream
 // that may be the problem.
@@ -49,16 +61,7 @@ func (c *Client) newMultiplexer() *multiplex.Multiplexer {
 // miss multiplexed calls, which could then run as another user. gRPC has no API for this question. If its fields change, the result
 // is false.
 func (c *Client) hasOnlyOwnHooks(conn *grpc.ClientConn) bool {
-	option := func(name string) reflect.Value {
-		value := reflect.ValueOf(conn).Elem()
-		for _, name := range []string{"dopts", "copts", name} {
-			if value.Kind() != reflect.Struct {
-				return reflect.Value{}
-			}
-			value = value.FieldByName(name)
-		}
-		return value
-	}
+	option := func(name string) reflect.Value { return dialOption(conn, "copts", name) }
 	has := func(name string, count int) bool {
 		return option(name).Kind() == reflect.Slice && option(name).Len() == count
 	}
@@ -68,4 +71,29 @@ func (c *Client) hasOnlyOwnHooks(conn *grpc.ClientConn) bool {
 	}
 	bundle := option("CredsBundle")
 	return has("StatsHandlers", 1) && has("PerRPCCredentials", tokenCount) && bundle.IsValid() && bundle.IsZero()
+}
+
+// hasNoUnaryInterceptor checks the options of a program. If gRPC's fields change, the result is false.
+func hasNoUnaryInterceptor(options []grpc.DialOption) bool {
+	// Only a connection can apply options. This one stays idle, so it opens no socket.
+	plain := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
+	conn, err := grpc.NewClient("passthrough:///unused", slices.Concat(plain, options)...)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	chain := dialOption(conn, "unaryInt")
+	return chain.IsValid() && chain.IsZero()
+}
+
+// dialOption returns a private setting of a connection, or an invalid value if gRPC has no such field.
+func dialOption(conn *grpc.ClientConn, path ...string) reflect.Value {
+	value := reflect.ValueOf(conn).Elem().FieldByName("dopts")
+	for _, name := range path {
+		if value.Kind() != reflect.Struct {
+			return reflect.Value{}
+		}
+		value = value.FieldByName(name)
+	}
+	return value
 }

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -130,6 +131,8 @@ func TestMultiplexingWithTLSAndALimitedUser(t *testing.T) {
 	config := c.limitedUser(anonymous.Client, "a/")
 	fails(t, c.put(anonymous, "a/k", ""), tenure.ErrPermission)
 
+	config.DialOptions = secure
+	waiting := c.spied(config)
 	var loginCount atomic.Int32
 	config.DialOptions = append(aroundCall(func(a attempt) error {
 		if a.is("Authenticate") {
@@ -141,7 +144,7 @@ func TestMultiplexingWithTLSAndALimitedUser(t *testing.T) {
 	loginCount.Store(0)
 	c.failsOnStream(client, rpctypes.ErrPermissionDenied, func() error { return c.put(client, "b", "") })
 	equal(t, loginCount.Load(), 0)
-	lock, waiter := must(c.session(client.Client).Lock(c.ctx, "a"))(t), c.briefWaiter(client)
+	lock, waiter := must(c.session(client.Client).Lock(c.ctx, "a"))(t), c.briefWaiter(waiting)
 
 	// Setting the password ends all logins of the user.
 	config.Username = "root"
@@ -237,14 +240,17 @@ func TestAGracefulRestartNeitherLosesNorRepeatsAWrite(t *testing.T) {
 	t.Logf("%d writes had an unknown outcome", unknownCount.Load())
 }
 
-func TestServersWithoutMultiplexingGetOrdinaryCalls(t *testing.T) {
-	check := func(c *cluster, endpoints ...string) {
-		client := c.spied(clientv3.Config{Endpoints: endpoints})
-		for count := 0; count < 20; count += int(client.streamCount.Load()) {
-			ok(c, c.put(client, "k", ""))
-		}
-		equal(c, client.callCount.Load(), 0)
+// checkCallsStayOrdinary writes until the client has tried a stream, and then some more.
+func (c *cluster) checkCallsStayOrdinary(config clientv3.Config) {
+	client := c.spied(config)
+	for count := 0; count < 20; count += int(client.streamCount.Load()) {
+		ok(c, c.put(client, "k", ""))
 	}
+	equal(c, client.callCount.Load(), 0)
+}
+
+func TestServersWithoutMultiplexingGetOrdinaryCalls(t *testing.T) {
+	check := func(c *cluster, endpoints ...string) { c.checkCallsStayOrdinary(clientv3.Config{Endpoints: endpoints}) }
 	t.Run("etcd", func(t *testing.T) { check(startProgram(t, "ETCD_BIN", "--unsafe-no-fsync")) })
 	t.Run("etcd's proxy", func(t *testing.T) {
 		c, client, _ := startBehindEtcdProxy(t)
@@ -322,6 +328,59 @@ func TestABriefWaiterYieldsToTheChosenSuccessor(t *testing.T) {
 	must(waiter())(t)
 }
 
+func TestAWaiterIsNoSlowCallForInterceptors(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	var oneAtATime sync.Mutex
+	limit := func(
+		ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption,
+	) error {
+		oneAtATime.Lock()
+		defer oneAtATime.Unlock()
+		return invoke(ctx, method, request, response, conn, o...)
+	}
+	for _, option := range []grpc.DialOption{grpc.WithUnaryInterceptor(limit), grpc.WithChainUnaryInterceptor(limit)} {
+		watches := &silencer{suffix: "/Watch"}
+		config := watches.config()
+		config.DialOptions = append(config.DialOptions, option)
+		lock, client := must(c.session(admin).Lock(ctx, "a"))(t), c.spied(config)
+		session := c.session(client.Client)
+		c.makeBusy(client)
+		waiter := background(t, func() (*tenure.Lock, error) { return session.Lock(ctx, "a") })
+		c.untilAnswered(watches, 1)
+		equal(t, client.waitCount.Load(), 0)
+		ok(t, lock.Unlock(ctx))
+		ok(t, must(waiter())(t).Unlock(ctx))
+	}
+}
+
+func TestAStreamWithTheDeadlineOfAnInterceptorGetsNoCalls(t *testing.T) {
+	c, _, _ := start(t, 1)
+	limit := grpc.WithChainStreamInterceptor(func(
+		ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, path string, open grpc.Streamer, options ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		ctx, cancel := context.WithTimeout(ctx, time.Hour)
+		t.Cleanup(cancel)
+		return open(ctx, desc, conn, path, options...)
+	})
+	c.checkCallsStayOrdinary(clientv3.Config{DialOptions: []grpc.DialOption{limit}})
+}
+
+func TestAClientWithManyWatchesLeavesItsLastStreamToOrdinaryCalls(t *testing.T) {
+	c, _, ctx := start(t, 1, "--max-concurrent-streams", "100")
+	watches := &silencer{suffix: "/Watch"}
+	client := c.spied(watches.config())
+	for i := range 99 {
+		follow(client.WatchPrefix(ctx, fmt.Sprint("w/", i, "/"), 0))
+	}
+	c.untilAnswered(watches, 99)
+	before := client.callCount.Load()
+	for range 20 {
+		must(client.Get(ctx, "k"))(t)
+		ok(t, c.put(client, "k", strings.Repeat("x", 20_000)))
+	}
+	equal(t, client.callCount.Load(), before)
+}
+
 // hooks stands for the credentials or the stats handler of a program.
 type hooks struct{}
 
@@ -342,8 +401,11 @@ func TestSomeClientsNeverMultiplex(t *testing.T) {
 	for _, option := range []grpc.DialOption{grpc.WithStatsHandler(hooks{}), grpc.WithPerRPCCredentials(hooks{})} {
 		clients = append(clients, c.spied(clientv3.Config{DialOptions: []grpc.DialOption{option}}))
 	}
-	t.Setenv("TENURE_MULTIPLEX", "0")
-	for _, client := range append(clients, c.spied(clientv3.Config{})) {
+	for _, value := range []string{"0", "false", "Off", "no", `"0"`, " 0\r"} {
+		t.Setenv("TENURE_MULTIPLEX", value)
+		clients = append(clients, c.spied(clientv3.Config{}))
+	}
+	for _, client := range clients {
 		for range 20 {
 			must(client.Get(ctx, "k"))(t)
 			must(usual.Etcd().Get(ctx, "k"))(t)

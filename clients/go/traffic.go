@@ -25,6 +25,8 @@ const (
 type traffic struct {
 	// callCount counts the open calls and streams. transferCount counts the calls with a large request, or with half a response.
 	callCount, transferCount atomic.Int32
+	// streamCount counts only the streams, such as watches.
+	streamCount atomic.Int32
 	// showsBytes stays false if the connection has another dialer, such as the program's own.
 	showsBytes atomic.Bool
 
@@ -139,6 +141,9 @@ func (t *traffic) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.Begin:
 		call.isStream = event.IsServerStream
 		t.callCount.Add(1)
+		if call.isStream {
+			t.streamCount.Add(1)
+		}
 	case *stats.OutPayload:
 		if event.WireLength >= bytesPerSecondMin && call.beginTransfer() {
 			call.transfer.requestBytes.Store(int64(event.WireLength))
@@ -154,6 +159,9 @@ func (t *traffic) HandleRPC(ctx context.Context, event stats.RPCStats) {
 			t.transferCount.Add(-1)
 		}
 		t.callCount.Add(-1)
+		if call.isStream {
+			t.streamCount.Add(-1)
+		}
 		call.transfer.responding.CompareAndSwap(call, nil)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,9 @@ import (
 
 // WaitMax is the server's limit for [Allow.WaitFor].
 const WaitMax = time.Second
+
+// keyCountMax is the highest limit of a range that is multiplexed.
+const keyCountMax = 100
 
 // methods has those that the package tenure calls, and that the server multiplexes.
 var methods = map[string]bool{
@@ -75,7 +79,7 @@ type call struct {
 func newCall(ctx context.Context, method string, request any, options []grpc.CallOption) *call {
 	allow, sendBytesMax := readOptions(options)
 	message, isProto := request.(proto.Message)
-	if allow.Multiplexer == nil || !methods[method] || !isProto || ctx.Err() != nil {
+	if allow.Multiplexer == nil || !methods[method] || !isProto || isBulkRead(request) || ctx.Err() != nil {
 		return nil
 	}
 	c := &call{Allow: allow, request: message, wire: tenurepb.Call{Method: []byte(method), WaitFor: allow.WaitFor}}
@@ -104,6 +108,12 @@ func newCall(ctx context.Context, method string, request any, options []grpc.Cal
 		return nil
 	}
 	return c
+}
+
+// isBulkRead says whether a request may return many keys. A response in parts is copied twice more than that of an ordinary call.
+func isBulkRead(request any) bool {
+	read, isRange := request.(*pb.RangeRequest)
+	return isRange && len(read.RangeEnd) > 0 && !read.CountOnly && (read.Limit <= 0 || read.Limit > keyCountMax)
 }
 
 // readOptions returns an empty Allow if an option needs an ordinary call.

@@ -57,6 +57,18 @@ func TestFailedProbesDelayNoCallAndBecomeRare(t *testing.T) {
 	}
 }
 
+func TestBulkReadsAreOrdinary(t *testing.T) {
+	simulate(t, func(e *endpoint) {
+		e.makeBusy()
+		end := []byte("z")
+		equal(e, e.send(e.Context(), &pb.RangeRequest{RangeEnd: end}), ordinary)
+		equal(e, e.send(e.Context(), &pb.RangeRequest{RangeEnd: end, Limit: keyCountMax + 1}), ordinary)
+		equal(e, e.send(e.Context(), &pb.RangeRequest{RangeEnd: end, CountOnly: true}), multiplexed)
+		// The endpoint holds back multiplexed calls that have a limit.
+		equal(e, (<-e.start(time.Second, &pb.RangeRequest{RangeEnd: end, Limit: keyCountMax})).code, codes.DeadlineExceeded)
+	})
+}
+
 func TestCallsThatDoNotFitAreOrdinary(t *testing.T) {
 	simulate(t, func(e *endpoint) {
 		s := e.makeBusy()

@@ -125,6 +125,10 @@ func (s *stream) probe() (isReady bool) {
 	if err != nil || first.Closing != nil {
 		return false
 	}
+	// An interceptor or a service config of the program has set this deadline. It would cut off the calls on the stream.
+	if _, hasDeadline := transport.Context().Deadline(); hasDeadline {
+		return false
+	}
 	s.transport = transport
 	s.capacity = int(min(first.GetReady().GetMaxCalls(), callCountMax))
 	s.header, err = transport.Header()
