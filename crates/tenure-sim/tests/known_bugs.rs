@@ -87,7 +87,7 @@ fn finds_a_renewal_that_is_answered_before_it_is_in_the_log() {
 
 #[test]
 fn finds_a_renewal_that_waits_longer_than_its_client_allows() {
-    finds(Bug::StatedDelayExceeded, 1, &["L28"]);
+    finds(Bug::StatedDelayExceeded, 3, &["L28"]);
 }
 
 #[test]
