@@ -89,7 +89,7 @@ def test_a_wrong_password_is_refused(log_in):
 def test_a_hung_member_stalls_no_handover_of_users_with_passwords(servers, start, languages, certificates, name):
     flags = ["--cacert", str(certificates / "ca.pem"), "--user", "alice", "--password", "secret"]
     drivers = []
-    # One at a time: a new JVM loads TLS during its first request, and needs a share of the cores to do so within the timeout.
+    # One at a time: a new JVM loads TLS during its first request, and needs a core to do so within the timeout.
     for language in languages * 2:
         drivers.append(start(language, *flags))
         drivers[-1].open()
