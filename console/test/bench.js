@@ -122,7 +122,7 @@ async function queue(mark) {
 const PAGES = [
   ['', '.tile strong small', queue],
   ['search?q=data', 'tbody tr', put((mark) => `data-${1e6 - changeCount}-${mark}`)],
-  ['events', '.events li, .empty:not(.loading)', command((mark) => ['config', 'set', mark, 'a', '1', '--for', '1h', '--create'])],
+  ['events', '.events li', command((mark) => ['config', 'set', mark, 'a', '1', '--for', '1h', '--create'])],
   ['leases', 'tbody tr', grant()],
   [`lease?id=${hex(FIRST_ID)}`, '.facts', (mark) => cluster.gateway('kv/put', { key: base64(mark), lease: FIRST_ID })],
   ['locks', 'tbody tr', grant('--on', 'locks/*')],
