@@ -26,8 +26,7 @@
 # - A contender holds the lock for 10 µs. The run fails if two hold it at once.
 # - In `held`, each client has its own JVM. Threads are those that the client has added. CPU time is that of the whole JVM.
 #
-# The suite `caches` compares the cache managers of Tenure, Caffeine and Redisson through @Cacheable. It takes about 4 minutes, and uses the
-# redis-server in PATH, such as Debian's.
+# The suite `caches` compares the cache managers of Tenure, Caffeine and Redisson through @Cacheable. It takes about 4 minutes.
 # - One thread reads 100 cached keys in turn. A value is a record, or a list of 20 mutable objects. The systems take turns as above.
 # - CPU time is that of the calling thread. So it leaves out Redisson's I/O threads and Redis, which the elapsed time includes.
 # - Then two instances take turns to change and evict one key, 100 times for each round, with pauses of 0 to 30 ms. Each instance has two
@@ -42,11 +41,7 @@ if [ "$(stat --file-system --format=%T "$scratch")" = tmpfs ]; then
 	echo "error: $scratch is in memory, where fsync does nothing. Set TMPDIR to a directory on a disk." >&2 && exit 2
 fi
 
-if [ "${1:-}" != caches ]; then
-	PATH="$("$root/scripts/install.sh" conda redis-server=8.8.0):$PATH"
-elif ! command -v redis-server >/dev/null; then
-	echo "error: redis-server is missing. On Debian, run: apt-get install redis-server" >&2 && exit 2
-fi
+PATH="$("$root/scripts/install.sh" conda redis-server=8.8.0):$PATH"
 
 if [ -z "${TENURE_BIN:-}" ]; then
 	target="$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")"
