@@ -175,6 +175,12 @@ impl Get {
         self.0.serializable = true;
         self
     }
+
+    /// Whether it may return many keys.
+    fn is_bulk(&self) -> bool {
+        const KEY_COUNT_MAX: i64 = 100;
+        !self.0.range_end.is_empty() && !self.0.count_only && !(1..=KEY_COUNT_MAX).contains(&self.0.limit)
+    }
 }
 
 /// A request to delete keys. Send it with [`Client::delete`], or add it to a [`Txn`].
@@ -405,7 +411,10 @@ impl Client {
     /// Reads keys. A missing key is no error: the response then has no `kvs`. If a member fails, the client retries within the request
     /// timeout.
     pub async fn get(&self, get: Get) -> Result<pb::RangeResponse, ClientError> {
-        self.unary(Repeat::Harmless, |channel| channel.unary("/etcdserverpb.KV/Range", &get.0)).await
+        // A large response takes more CPU time on a stream, because it is split into parts and joined again.
+        let ordinary = get.is_bulk().then(|| self.without_multiplexing());
+        let client = ordinary.as_ref().unwrap_or(self);
+        client.unary(Repeat::Harmless, |channel| channel.unary("/etcdserverpb.KV/Range", &get.0)).await
     }
 
     /// Like [`Client::get`], but `None` if the response is larger than `bytes_max`. The client then does not receive it, so that a range with

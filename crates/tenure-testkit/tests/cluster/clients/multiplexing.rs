@@ -105,6 +105,20 @@ fn small_calls_of_all_listed_methods_use_the_stream() {
 }
 
 #[test]
+fn reads_that_may_return_many_keys_are_ordinary_calls() {
+    simulate(async || {
+        let (cluster, client) = start().await;
+        let all = || Get::prefix("k");
+        for (read, count) in
+            [(all(), 0), (all().limit(101), 0), (all().limit(100), 1), (all().count_only(), 1)]
+        {
+            let read = async { client.get(read).await.unwrap() };
+            assert_eq!(multiplexed_in(&cluster, read).await, count);
+        }
+    });
+}
+
+#[test]
 fn calls_above_the_limit_are_ordinary_calls() {
     simulate(async || {
         let (cluster, client) = start().await;
