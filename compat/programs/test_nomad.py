@@ -76,6 +76,17 @@ def nomad(processes, registry, recorder):
     nomad.process.stop()
 
 
+def early_reports(recorder):
+    """Nomad can report the result of a script before it has registered its check. The agent must refuse that, and Nomad retries."""
+    registered, early = b"", []
+    for one in recorder.exchanges.copy():
+        if one.path.endswith("/register"):
+            registered += one.request
+        elif one.path.startswith("/v1/agent/check/update/") and one.path.rpartition("/")[2].encode() not in registered:
+            early.append(one)
+    return early
+
+
 def test_a_job_becomes_healthy_is_registered_once_and_stops(processes, agent, recorder, nomad):
     wait_for = nomad.process.wait_for
 
@@ -105,7 +116,7 @@ def test_a_job_becomes_healthy_is_registered_once_and_stops(processes, agent, re
     site.health.unlink()
     wait_for_template("8")
     wait_for("Nomad to compare the services", lambda: len(recorder.to("/v1/agent/services")) > read_count)
-    assert recorder.refused() == []
+    assert recorder.refused() == early_reports(recorder)
 
     nomad.job("stop", "-detach", "web")
     wait_for("the deregistration", lambda: not instances("web") and not instances("worker"))
