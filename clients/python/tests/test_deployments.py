@@ -17,6 +17,8 @@ from processes import Processes
 DEPLOYED = PACKAGE / "tests/deployed"
 # The program `uwsgi` with Python 3.11 or later, such as that of conda-forge. Its makers publish no wheel.
 UWSGI = os.environ.get("TENURE_UWSGI")
+UWSGI_SHOP = [UWSGI, "--die-on-term", "--need-app", "--module=shop"]
+FORK_WARNING = "new uWSGI workers can hang"
 
 
 @pytest.fixture
@@ -78,8 +80,9 @@ def test_gunicorn(client, start, flags):
 @pytest.mark.parametrize("flags", ["--processes=3", "--threads=4"])
 def test_uwsgi(client, start, flags):
     bind = f"--http-socket=127.0.0.1:{(port := free_port())}"
-    process = start(UWSGI, "--master", "--die-on-term", "--need-app", bind, flags, "--module=shop", PARENT_TTL="6")
+    process = start(*UWSGI_SHOP, "--master", "--py-call-uwsgi-fork-hooks", bind, flags, PARENT_TTL="6")
     check_web_server(client, process, port)
+    assert FORK_WARNING not in process.stderr.read_text()
     # The master's own thread keeps renewing. But uWSGI runs no exit handlers there, so its lock must expire.
     remaining = [math.inf]
 
@@ -89,6 +92,17 @@ def test_uwsgi(client, start, flags):
 
     until(is_renewed)
     stop(client, process)
+
+
+@pytest.mark.skipif(not UWSGI, reason="TENURE_UWSGI is not set")
+@pytest.mark.parametrize(
+    ("flags", "warns"),
+    [("--master", True), ("--processes=2", True), ("--master --lazy-apps", False), ("--threads=2", False)],
+)
+def test_uwsgi_gets_a_warning_if_it_forks_without_telling_python(start, flags, warns):
+    process = start(*UWSGI_SHOP, f"--http-socket=127.0.0.1:{free_port()}", *flags.split())
+    process.wait_for("the application", lambda: "WSGI app 0" in process.stderr.read_text())
+    assert (FORK_WARNING in process.stderr.read_text()) == warns
 
 
 # The pool with gevent has only the hard limit, which raises an exception in the task.
