@@ -4,7 +4,7 @@ import contextlib
 import http.client
 import threading
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from ports import free_port
@@ -19,6 +19,8 @@ class Exchange:
     request: bytes
     status: int
     response: bytes
+    # The number of exchanges that had finished when this request arrived.
+    earlier_count: int = field(compare=False)
 
 
 class Recorder(ThreadingHTTPServer):
@@ -53,6 +55,7 @@ class _Handler(BaseHTTPRequestHandler):
     server: Recorder
 
     def forward(self) -> None:
+        earlier_count = len(self.server.exchanges)
         request = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         # Without this header, Consul's responses are readable.
         del self.headers["Accept-Encoding"]
@@ -62,7 +65,7 @@ class _Handler(BaseHTTPRequestHandler):
             response = agent.getresponse()
             body = response.read()
             path, _, query = self.path.partition("?")
-            self.server.exchanges.append(Exchange(self.command, path, query, request, response.status, body))
+            self.server.exchanges.append(Exchange(self.command, path, query, request, response.status, body, earlier_count))
             self.send_response_only(response.status)
             for name, value in response.getheaders():
                 if name.lower() != "transfer-encoding":
