@@ -4,6 +4,7 @@ import http.client
 import math
 import os
 import shutil
+import signal
 import socket
 import sys
 import sysconfig
@@ -17,8 +18,8 @@ from processes import Processes
 DEPLOYED = PACKAGE / "tests/deployed"
 # The program `uwsgi` with Python 3.11 or later, such as that of conda-forge. Its makers publish no wheel.
 UWSGI = os.environ.get("TENURE_UWSGI")
-UWSGI_SHOP = [UWSGI, "--die-on-term", "--need-app", "--module=shop"]
-FORK_WARNING = "new uWSGI workers can hang"
+UWSGI_COMMAND = [UWSGI, "--die-on-term", "--need-app"]
+FORK_WARNING = "new uWSGI processes can hang"
 
 
 @pytest.fixture
@@ -80,7 +81,7 @@ def test_gunicorn(client, start, flags):
 @pytest.mark.parametrize("flags", ["--processes=3", "--threads=4"])
 def test_uwsgi(client, start, flags):
     bind = f"--http-socket=127.0.0.1:{(port := free_port())}"
-    process = start(*UWSGI_SHOP, "--master", "--py-call-uwsgi-fork-hooks", bind, flags, PARENT_TTL="6")
+    process = start(*UWSGI_COMMAND, "--master", "--module=shop", bind, flags, PARENT_TTL="6")
     check_web_server(client, process, port)
     assert FORK_WARNING not in process.stderr.read_text()
     # The master's own thread keeps renewing. But uWSGI runs no exit handlers there, so its lock must expire.
@@ -96,12 +97,43 @@ def test_uwsgi(client, start, flags):
 
 @pytest.mark.skipif(not UWSGI, reason="TENURE_UWSGI is not set")
 @pytest.mark.parametrize(
-    ("flags", "warns"),
-    [("--master", True), ("--processes=2", True), ("--master --lazy-apps", False), ("--threads=2", False)],
+    "flags",
+    [
+        "--module=busy",
+        "--master --module=busy --set=lazy-apps=false",
+        "--master --mount=/busy=busy:application --threads=2",
+        "--master --shared-import=busy --module=busy",
+        "--master --module=busy --py-call-uwsgi-fork-hooks",
+    ],
 )
-def test_uwsgi_gets_a_warning_if_it_forks_without_telling_python(start, flags, warns):
-    process = start(*UWSGI_SHOP, f"--http-socket=127.0.0.1:{free_port()}", *flags.split())
-    process.wait_for("the application", lambda: "WSGI app 0" in process.stderr.read_text())
+def test_uwsgi_forks_workers_while_the_client_is_busy(client, start, flags):
+    process = start(*UWSGI_COMMAND, f"--http-socket=127.0.0.1:{free_port()}", "--processes=12", *flags.split())
+    process.wait_for("all workers", lambda: len(client.get_prefix("workers/")) == 12)
+    if "--master" in flags:
+        os.kill(int(client.get_prefix("workers/")[0].key.removeprefix(b"workers/")), signal.SIGKILL)
+        process.wait_for("a new worker", lambda: len(client.get_prefix("workers/")) == 13)
+    client.put("enough", "")
+    assert FORK_WARNING not in process.stderr.read_text()
+
+
+@pytest.mark.skipif(not UWSGI, reason="TENURE_UWSGI is not set")
+@pytest.mark.parametrize(
+    ("flags", "warns"),
+    [
+        ("--mules=1", True),
+        ("--spooler={directory}", True),
+        ("--master --mount=/other=builtins:print", True),
+        ("--master --mount=/other=builtins:print --single-interpreter", False),
+        ("--master --set=py-call-uwsgi-fork-hooks=false", True),
+        ("--mules=1 --lazy-apps", False),
+        ("--threads=2", False),
+    ],
+)
+def test_uwsgi_gets_a_warning_only_if_its_forks_can_hang(start, tmp_path, flags, warns):
+    flags = flags.format(directory=tmp_path / "spool").split()
+    process = start(*UWSGI_COMMAND, "--module=shop", f"--http-socket=127.0.0.1:{free_port()}", *flags)
+    for line in ("WSGI app 0", "spawned uWSGI worker 1"):
+        process.wait_for(line, lambda line=line: line in process.stderr.read_text())
     assert (FORK_WARNING in process.stderr.read_text()) == warns
 
 

@@ -5,7 +5,6 @@ Renewals must go on while a greenlet computes. And Django refuses queries in a t
 
 import _thread
 import importlib
-import os
 import sys
 import threading
 from collections.abc import Callable
@@ -37,16 +36,6 @@ def check_supported() -> None:
     patcher = sys.modules.get("eventlet.patcher")
     if patcher and patcher.is_monkey_patched("socket"):
         raise TenureError("this library does not work under eventlet. Use threads, asyncio or gevent.")
-
-
-def forks_unsafely() -> bool:
-    """By default, uWSGI forks without telling Python. If another thread has the GIL then, the worker never gets it."""
-    uwsgi = sys.modules.get("uwsgi")
-    if uwsgi is None or not hasattr(uwsgi, "opt") or "py-call-uwsgi-fork-hooks" in uwsgi.opt:
-        return False
-    if master := uwsgi.masterpid():
-        return bool(master == os.getpid())
-    return bool(uwsgi.worker_id() == 0 and uwsgi.numproc > 1)
 
 
 def start_thread(action: Action, name: str | None = None) -> None:

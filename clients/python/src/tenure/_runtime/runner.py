@@ -13,8 +13,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Generic, TypeVar
 
 from ..errors import Closed, Forked, TenureError
-from . import host
-from .log import log, show_if_unhandled
+from . import host, uwsgi
+from .log import log
 from .loop import Loop
 
 T = TypeVar("T")
@@ -32,10 +32,7 @@ class Runner:
     def __init__(self, on_failure: Callable[[str], None], cleanup: host.Action) -> None:
         """The loop calls `on_failure` if work has died that the client depends on, and `cleanup` before it ends."""
         host.check_supported()
-        if host.forks_unsafely():
-            warning = "new uWSGI workers can hang. Pass --py-call-uwsgi-fork-hooks or --lazy-apps."
-            log(logging.WARNING, warning)
-            show_if_unhandled(warning)
+        uwsgi.protect_workers()
         self.loop = Loop()
         self.loop.set_exception_handler(self._handle_exception)
         self.failure = ""
