@@ -125,6 +125,7 @@ def test_uwsgi_forks_workers_while_the_client_is_busy(client, start, flags):
         ("--master --mount=/other=builtins:print", True),
         ("--master --mount=/other=builtins:print --single-interpreter", False),
         ("--master --set=py-call-uwsgi-fork-hooks=false", True),
+        ("--master --import=patched", True),
         ("--mules=1 --lazy-apps", False),
         ("--threads=2", False),
     ],

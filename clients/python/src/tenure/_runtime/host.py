@@ -26,7 +26,7 @@ _allocate_lock: Callable[[], _thread.LockType] = original("_thread", "allocate_l
 _start_new_thread: Callable[[Action, tuple[()]], int] = original("_thread", "start_new_thread")
 
 
-def _gevent() -> Any:
+def active_gevent() -> Any:
     """The module, if it has patched this process."""
     monkey = sys.modules.get("gevent.monkey")
     return sys.modules["gevent"] if monkey and monkey.is_anything_patched() else None
@@ -40,7 +40,7 @@ def check_supported() -> None:
 
 def start_thread(action: Action, name: str | None = None) -> None:
     """Starts a daemon. Without a name, this takes no lock that an interrupted thread could hold."""
-    if name and not _gevent():
+    if name and not active_gevent():
         threading.Thread(target=action, name=name, daemon=True).start()
     else:
         _start_new_thread(action, ())
@@ -48,7 +48,7 @@ def start_thread(action: Action, name: str | None = None) -> None:
 
 def launcher() -> Callable[[Action], None]:
     """A function with which any thread starts code of the program: in a new thread, or in a greenlet of this one."""
-    if gevent := _gevent():
+    if gevent := active_gevent():
         loop = gevent.get_hub().loop
         return lambda action: loop.run_callback_threadsafe(gevent.spawn, action)
     return start_thread
@@ -56,13 +56,13 @@ def launcher() -> Callable[[Action], None]:
 
 def is_in_hub() -> bool:
     """A signal handler can run in gevent's hub, which must not switch to other greenlets."""
-    gevent = _gevent()
+    gevent = active_gevent()
     return bool(gevent) and gevent.getcurrent() is gevent.get_hub()
 
 
 def doorbell() -> tuple[Action, Action]:
     """Two functions. The first waits until any thread has called the second. Other greenlets run meanwhile."""
-    gevent = _gevent()
+    gevent = active_gevent()
     if not gevent or is_in_hub():
         lock = _allocate_lock()
         lock.acquire()

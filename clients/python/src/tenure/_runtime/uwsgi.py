@@ -11,6 +11,7 @@ import sys
 import threading
 from typing import Any
 
+from . import host
 from .log import log, show_if_unhandled
 
 _FORK_HOOKS = "py-call-uwsgi-fork-hooks"
@@ -72,7 +73,8 @@ def _enable_after_loading(lent: list[object]) -> bool:
         return lent[-1]
 
     def enable(_argument: bytes) -> int:
-        if has_one_interpreter():
+        # After gevent's patches, the hooks would keep the processes of `multiprocessing` from exiting.
+        if has_one_interpreter() and not host.active_gevent():
             process.uwsgi_manage_opt(lend(_FORK_HOOKS), None)
             # With the option, uWSGI expects that it has released the GIL after loading.
             process.uwsgi_manage_opt(lend("call-post-app"), lend("gil_real_release"))
