@@ -20,6 +20,8 @@ PAGE = ROOT / "docs" / "operations" / "kubernetes.md"
 AGENT, RECOVERY, UPGRADES = (PAGE.with_name(f"kubernetes-{name}.md") for name in ("agent", "recovery", "upgrades"))
 MEMBERS = ["tenure-0", "tenure-1", "tenure-2"]
 UPGRADE = "helm upgrade tenure deploy/helm/tenure -f values.yaml"
+# Helm 4's default wait can end before its caches have synced, and then fails or returns early (helm/helm#32608). This one polls.
+UNINSTALL = "helm uninstall tenure --wait=legacy --cascade foreground"
 WAIT_FOR_BACKUPS = "kubectl wait job -l app.kubernetes.io/component=backup --for condition=complete --timeout 10m"
 # With files of the normal size, each member would first write 256 MiB of zeros.
 SMALL_FILES = ["--wal-segment-bytes=8388608", "--ballast-bytes=0"]

@@ -9,6 +9,7 @@ import yaml
 from chart import (
     MEMBERS,
     RECOVERY,
+    UNINSTALL,
     UPGRADE,
     UPGRADES,
     WAIT_FOR_BACKUPS,
@@ -127,7 +128,7 @@ def test_backups_are_copied_to_s3_and_restore_a_release_that_lost_all_volumes(pl
     plane.sh("kubectl create job failing --from cronjob/tenure-backup; kubectl wait job/failing --for condition=failed --timeout 10m")
     assert len(s3.objects()) == 3 and len(list(volume.glob("tenure_*"))) == 1
 
-    plane.sh("kubectl delete job failing --cascade=foreground; helm uninstall tenure --wait --cascade foreground")
+    plane.sh(f"kubectl delete job failing --cascade=foreground; {UNINSTALL}")
     plane.sh("kubectl delete pvc,configmap -l app.kubernetes.io/instance=tenure")
     plane.sh("helm install tenure deploy/helm/tenure -f values.yaml --set maintenance=true --wait")
     _, _, restore, start = blocks("Restore a backup", RECOVERY)
@@ -175,7 +176,7 @@ def test_one_member_with_passwords_starts_from_a_backup_and_survives_a_reinstall
     plane.sh(restore.replace(" ".join(MEMBERS), "tenure-0") + start)
     assert keys(plane, "greeting") == {"greeting"}
 
-    plane.sh("helm uninstall tenure --wait --cascade foreground")
+    plane.sh(UNINSTALL)
     plane.sh(command)
     assert keys(plane, "greeting") == {"greeting"}
     plane.sh(WAIT_FOR_BACKUPS)

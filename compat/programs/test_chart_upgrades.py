@@ -13,6 +13,7 @@ from chart import (
     RECOVERY,
     ROOT,
     SMALL_FILES,
+    UNINSTALL,
     UPGRADE,
     UPGRADES,
     WAIT_FOR_BACKUPS,
@@ -265,5 +266,5 @@ def test_a_release_of_the_previous_chart_keeps_its_values_and_registrations(plan
     assert len(list(kubelet.volume("tenure", "tenure-backups").glob("tenure_*"))) == 1
 
     # Neither is a reinstallation on the old volumes refused.
-    plane.sh("helm uninstall tenure --wait --cascade foreground; helm install tenure deploy/helm/tenure -f values.yaml --wait")
+    plane.sh(f"{UNINSTALL}; helm install tenure deploy/helm/tenure -f values.yaml --wait")
     assert list(json.loads(curl(plane, agent_pod(kubelet).address, "/v1/agent/services", *token))) == ["web-1"]
