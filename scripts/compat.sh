@@ -104,7 +104,7 @@ export TENURE_WAL_SEGMENT_BYTES=8388608 TENURE_BALLAST_BYTES=0
 # Tests of locks, elections and caches in Rust. Skipped are `run`, which tests commands of the `tenure` program, and `tenure_only`, which
 # always starts Tenure. Other tests are included if their names end with `_on_any_server`.
 recipes() {
-	local etcd=() test=(nice cargo test --locked --package tenure --test program --) names
+	local etcd=() test=(nice cargo test --locked --workspace --test program --) names
 	[ "$server" = tenure ] || etcd=("TENURE_TEST_ETCD=$binary")
 	names="$(cd "$root" && "${test[@]}" --list --skip run:: --skip tenure_only:: ${filter:+"$filter"} |
 		sed -En 's/^(locks::.*|.*_on_any_server): test$/\1/p')" || return
