@@ -6,6 +6,7 @@
 pub(crate) mod caller;
 pub(crate) mod class;
 pub(crate) mod deadline;
+pub(crate) mod decode_budget;
 pub(crate) mod disconnect;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
@@ -70,11 +71,12 @@ impl Dispatcher {
         let Some(method) = metrics.grpc.find(request.uri().path()) else {
             // `Calls.Multiplex` and `Transactions.Run` make calls themselves.
             request.extensions_mut().insert(self.clone());
-            return Calling {
-                future: services.call(request.map(GrpcBody::new)),
-                call: None,
-                reading: reading.clone(),
-            };
+            let mut request = request.map(GrpcBody::new);
+            // Unlike `Multiplex`, it decodes each request before it makes the call.
+            if request.uri().path() == "/tenure.v1.Transactions/Run" {
+                request = request.map(|body| self.connection.decode_budget.admit_frames(body));
+            }
+            return Calling { future: services.call(request), call: None, reading: reading.clone() };
         };
         let call = self.begin(method, request.headers());
         let caller = Arc::clone(&call.caller);

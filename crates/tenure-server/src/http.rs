@@ -19,6 +19,7 @@ use tenure_replica::input::Consistency;
 
 use self::gateway::Gateway;
 use crate::calls::caller::Connection;
+use crate::calls::decode_budget::DecodeBudget;
 use crate::calls::request_memory::RequestMemory;
 use crate::calls::response_memory::{Reading, ResponseMemory};
 use crate::calls::services::Services;
@@ -59,6 +60,7 @@ pub(crate) struct Router {
     /// `None` if only metrics and health are served.
     api: Option<Api>,
     http: Arc<Http>,
+    decode_budget: DecodeBudget,
 }
 
 /// The API, as one connection uses it.
@@ -73,12 +75,17 @@ struct Api {
 
 impl Router {
     pub(crate) fn new(services: Services, gateway: Option<Gateway>, http: Arc<Http>) -> Router {
-        Router { api: Some(Api::new(services, gateway, &http)), http }
+        Router { api: Some(Api::new(services, gateway, &http)), http, decode_budget: DecodeBudget::default() }
     }
 
     /// For `--listen-metrics-urls`.
     pub(crate) fn metrics_only(http: Arc<Http>) -> Router {
-        Router { api: None, http }
+        Router { api: None, http, decode_budget: DecodeBudget::default() }
+    }
+
+    /// A copy with its own decode budget, for another serving thread.
+    pub(crate) fn for_thread(&self) -> Router {
+        Router { decode_budget: DecodeBudget::default(), ..self.clone() }
     }
 
     /// The same for one connection.
@@ -89,14 +96,19 @@ impl Router {
         certificate: Option<ClientCertificate>,
     ) -> Router {
         let label = certificate.as_ref().map(|certificate| Arc::clone(&certificate.label));
-        let connection = Arc::new(Connection::new(client, label, Arc::clone(&self.http.audit)));
+        let connection = Arc::new(Connection::new(
+            client,
+            label,
+            Arc::clone(&self.http.audit),
+            self.decode_budget.clone(),
+        ));
         let api = self.api.clone().map(|api| Api {
             dispatcher: Dispatcher { reading, connection, ..api.dispatcher },
             answered: ConnectionAnswered::default(),
             name: certificate.and_then(|certificate| certificate.common_name),
             ..api
         });
-        Router { api, http: self.http.clone() }
+        Router { api, http: self.http.clone(), decode_budget: self.decode_budget.clone() }
     }
 }
 
@@ -113,7 +125,7 @@ impl hyper::service::Service<Request<Incoming>> for Router {
         {
             return Answering::Grpc(api.call(request));
         }
-        let Router { api, http } = self.clone();
+        let Router { api, http, .. } = self.clone();
         Answering::Http(Box::pin(async move { http.answer(api, request).await }))
     }
 }

@@ -204,7 +204,7 @@ impl Bound {
             workers.push(connections);
             let worker = Worker {
                 http: settings(config),
-                everything: everything.clone(),
+                everything: everything.for_thread(),
                 metrics_only: metrics_only.clone(),
                 metrics: metrics.clone(),
                 waits: self.waits,

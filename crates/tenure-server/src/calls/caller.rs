@@ -12,6 +12,7 @@ use tonic::codegen::http::Extensions;
 use tonic::{Code, Request, Status};
 
 use super::class::Class;
+use super::decode_budget::DecodeBudget;
 use super::disconnect::{DisconnectGuard, DisconnectTime};
 use crate::driver::missing_permission::MissingPermission;
 use crate::driver::published_status::PublishedStatus;
@@ -29,6 +30,7 @@ pub(crate) struct Connection {
     /// The name of the client's certificate.
     certificate: Option<Arc<str>>,
     audit: Arc<Audit>,
+    pub(crate) decode_budget: DecodeBudget,
     /// Nearly all connections have one client, so their calls need not search for it.
     last: Mutex<Option<Connected>>,
     /// Only connections that renew leases have one.
@@ -63,11 +65,13 @@ impl Connection {
         address: Option<SocketAddr>,
         certificate: Option<Arc<str>>,
         audit: Arc<Audit>,
+        decode_budget: DecodeBudget,
     ) -> Connection {
         Connection {
             address,
             certificate,
             audit,
+            decode_budget,
             last: Mutex::default(),
             disconnect: OnceLock::new(),
             slot_count: AtomicU32::new(0),
@@ -134,6 +138,10 @@ impl Caller {
 
     pub(crate) fn of(extensions: &Extensions) -> Arc<Caller> {
         extensions.get().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn decode_budget(&self) -> &DecodeBudget {
+        &self.connection.decode_budget
     }
 
     /// Takes a request apart.
@@ -265,7 +273,7 @@ mod tests {
         let path = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&writer));
         let config = AuditConfig { output: LogOutput::File(path.into()), prefixes: Vec::new() };
         let audit = Audit::start(Some(&config), IntCounter::new("dropped", "-").unwrap()).unwrap();
-        let connection = Arc::new(Connection::new(None, None, Arc::new(audit)));
+        let connection = Arc::new(Connection::new(None, None, Arc::new(audit), DecodeBudget::default()));
         let caller = Caller { connection, class: Class::Write, ..Caller::default() };
         let subject = || Subject { leases: (1..=20).map(LeaseId).collect(), ..Subject::default() };
         drop(caller.part(subject()));

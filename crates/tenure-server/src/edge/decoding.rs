@@ -1,5 +1,7 @@
 //! Decodes and checks large requests on a helper thread. This can take long, because 2 MB can hold a million empty operations. On the
 //! serving thread, it would delay all other clients of that thread.
+//!
+//! The serving thread decodes requests of medium size, within its [`decode_budget`].
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -17,6 +19,8 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 
 use super::{errors, large};
+use crate::calls::caller::Caller;
+use crate::calls::decode_budget;
 
 /// The generated methods whose request is a stream. Each of its messages is decoded where it arrives.
 const STREAMS: [&str; 3] =
@@ -68,17 +72,23 @@ where
         let message_bytes_max = self.message_bytes_max;
         let mut request = request.map(|rest| Arriving { arrived: VecDeque::new(), rest });
         // Nearly all requests are small, and arrive with their headers.
-        if request.body_mut().is_large(message_bytes_max).now_or_never() == Some(false) {
+        if request.body_mut().size(message_bytes_max).now_or_never() == Some(Size::Small) {
             return self.service.call(request.map(Body::new));
         }
         let mut service = self.service.clone();
         Box::pin(async move {
-            let is_large = request.body_mut().is_large(message_bytes_max).await;
-            if is_large {
-                request.body_mut().complete(message_bytes_max).await;
+            let size = request.body_mut().size(message_bytes_max).await;
+            match size {
+                Size::Small => {}
+                Size::Medium(bytes) => {
+                    request.body_mut().complete(bytes).await;
+                    let caller = Caller::of(request.extensions());
+                    caller.decode_budget().admit(bytes).await;
+                }
+                Size::Large => request.body_mut().complete(message_bytes_max).await,
             }
             let request = request.map(Body::new);
-            if !is_large {
+            if size != Size::Large {
                 return service.call(request).await;
             }
             let begun = spawn_blocking(move || {
@@ -94,6 +104,16 @@ where
             }
         })
     }
+}
+
+/// How much the service must decode.
+#[derive(Clone, Copy, PartialEq)]
+enum Size {
+    /// Also for a message that the service refuses without decoding it.
+    Small,
+    Medium(usize),
+    /// Also for a compressed message, whose size is unknown until it is decompressed.
+    Large,
 }
 
 /// The body of a request, and the part that has arrived.
@@ -115,18 +135,25 @@ impl Arriving {
         self.arrived.iter().filter_map(|frame| frame.as_ref().ok()?.data_ref())
     }
 
-    /// Whether decoding the message may take long, judged by its prefix. It can be asked again.
-    async fn is_large(&mut self, message_bytes_max: usize) -> bool {
+    /// Judges the message by its prefix. It can be asked again.
+    async fn size(&mut self, message_bytes_max: usize) -> Size {
         while self.data().map(Bytes::len).sum::<usize>() < large::PREFIX_BYTES {
             if !self.next().await {
-                return false;
+                return Size::Small;
             }
         }
         let mut prefix = self.data().flatten().take(large::PREFIX_BYTES).copied();
         let is_compressed = prefix.next() != Some(0);
         let bytes = prefix.fold(0, |bytes, byte| bytes << 8 | usize::from(byte));
-        // The size of a compressed message is unknown until it is decompressed.
-        bytes <= message_bytes_max && (is_compressed || large::is_large(bytes))
+        if bytes > message_bytes_max {
+            Size::Small
+        } else if is_compressed || large::is_large(bytes) {
+            Size::Large
+        } else if bytes > decode_budget::FREE_BYTES {
+            Size::Medium(bytes)
+        } else {
+            Size::Small
+        }
     }
 
     /// Waits until the whole request has arrived. If it is longer than a request can be, the service refuses it.

@@ -21,6 +21,7 @@ use super::errors::{self, Invalid};
 use super::leader::{self, Loss, UntilLeaderLoss};
 use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, lag, large, permission, write_id};
 use crate::calls::CLIENT_VERSION;
+use crate::calls::caller::Caller;
 use crate::calls::deadline::Deadline;
 use crate::compat::rust_client;
 use crate::driver::handle::{self, Handle};
@@ -121,6 +122,7 @@ where
 pub(super) async fn pass<M, F: Future<Output = Result<tonic::Response<M>, Status>>>(
     ctx: &Context,
     head: &mut http::request::Parts,
+    request_bytes: usize,
     mut deadline: Deadline,
     serve: impl FnOnce(&mut http::request::Parts, Option<Handle>) -> F,
 ) -> Result<tonic::Response<M>, Status> {
@@ -135,6 +137,8 @@ pub(super) async fn pass<M, F: Future<Output = Result<tonic::Response<M>, Status
             admit(ctx, None, &head.headers, &head.extensions)?;
             None
         };
+        let caller = Caller::of(&head.extensions);
+        caller.decode_budget().admit(request_bytes).await;
         serve(head, handle).await
     });
     let served = poll_fn(|cx| match handle::within(timeout, || serving.as_mut().poll(cx)) {

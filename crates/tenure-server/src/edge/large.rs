@@ -29,7 +29,7 @@ pub(crate) fn prefix(len: usize) -> Result<[u8; PREFIX_BYTES], Status> {
 }
 
 /// Whether the helper thread should work on data of this size.
-pub(super) fn is_large(bytes: usize) -> bool {
+pub(crate) fn is_large(bytes: usize) -> bool {
     bytes > INLINE_BYTES_MAX
 }
 

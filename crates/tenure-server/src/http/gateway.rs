@@ -79,7 +79,9 @@ impl Gateway {
         // If a compaction follows, the watch fails as compacted.
         let status = if route.is_watch() { http.handle.status().await.ok() } else { None };
         let compacted = status.map_or(Revision::NEVER_COMPACTED, |(_, status)| status.compacted);
-        let messages = request::read(body, route, compacted, self.body_bytes_max, share).await?;
+        let decode_budget = &api.dispatcher.connection.decode_budget;
+        let messages =
+            request::read(body, route, compacted, self.body_bytes_max, share, decode_budget).await?;
         parts.uri = route.method.clone();
         add_metadata(&mut parts.headers);
         let deadline = Deadline::of(&parts.headers).map_err(|why| Status::invalid_argument(why.message()))?;

@@ -4,6 +4,7 @@
 
 mod agent;
 mod auth;
+mod bursts;
 mod clients;
 mod config;
 mod events_service;

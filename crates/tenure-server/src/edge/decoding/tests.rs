@@ -61,6 +61,7 @@ async fn the_helper_thread_decodes_what_is_large_or_compressed() {
     for (flag, bytes, is_here) in [
         (0, 0, true),
         (0, 100, true),
+        (0, 20 << 10, true),
         (0, large, false),
         (1, 100, false),
         (0, MAX, false),

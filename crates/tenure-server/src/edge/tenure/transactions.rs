@@ -104,6 +104,8 @@ impl Running {
             txn = due => txn?,
         };
         let body = Full::new(large::encode(&txn)?);
+        // It can be much larger than its encoding, and the call may wait.
+        drop(txn);
         let Ok(response) = self.dispatcher.call(http::Request::from_parts(self.head.clone(), body)).await;
         check(response.headers())?;
         Ok(response.into_body())

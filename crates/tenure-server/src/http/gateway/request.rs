@@ -15,6 +15,7 @@ use tonic::Status;
 
 use super::from_json;
 use super::routes::Route;
+use crate::calls::decode_budget::DecodeBudget;
 use crate::calls::request_memory::Share;
 use crate::edge::large::{self, PREFIX_BYTES, Weighed};
 
@@ -31,6 +32,7 @@ pub(super) async fn read<B>(
     compacted: Revision,
     bytes_max: usize,
     mut share: Share,
+    decode_budget: &DecodeBudget,
 ) -> Result<Bytes, Status>
 where
     B: Body<Data = Bytes> + Unpin + Send + 'static,
@@ -38,6 +40,10 @@ where
 {
     let json = collect(&mut body, bytes_max, &mut share).await.inspect_err(|_| discard(body))?;
     let bytes = json.len();
+    // Renewals are streams, and must not wait.
+    if !route.has_request_stream && !large::is_large(bytes) {
+        decode_budget.admit(bytes).await;
+    }
     Weighed::new(json, bytes).map(move |json| messages(&json, route, compacted)).await?.map(Bytes::from)
 }
 

@@ -1,13 +1,17 @@
 //! Tests of the routes and the conversions. Whole calls are tested in `tests/server/gateway.rs` and in `compat`.
 
+use futures_util::FutureExt;
 use prost::Message as _;
 use tenure_proto::{etcdserverpb as pb, leases};
-use tenure_state::ids::Revision;
+use tenure_state::ids::{MemberId, Revision};
 
 use super::fuzzed::json_and_back;
-use super::request::{MESSAGES_MAX, messages};
+use super::request::{MESSAGES_MAX, messages, read};
 use super::routes::{ROUTES, route};
 use super::to_json;
+use crate::calls::decode_budget::DecodeBudget;
+use crate::calls::request_memory::{RequestMemory, Share};
+use crate::telemetry::metrics::Metrics;
 use crate::telemetry::metrics::grpc::METHODS;
 
 fn refusal(path: &str, body: &str) -> String {
@@ -19,6 +23,19 @@ fn refusal(path: &str, body: &str) -> String {
 #[track_caller]
 fn assert_read_as(path: &str, body: &str, wanted: &str) {
     assert_eq!(json_and_back(path, body.as_bytes()).as_deref(), Some(wanted), "{body}");
+}
+
+#[tokio::test]
+async fn renewals_do_not_wait_for_the_decode_budget() {
+    let budget = DecodeBudget::default();
+    budget.admit(1 << 20).await;
+    let is_ready = ["/v3/lease/keepalive", "/tenure/v1/leases/keepalive", "/v3/kv/txn"].map(|path| {
+        let share = Share::new(RequestMemory::new(1 << 20, &Metrics::new(MemberId(1), 1, false)).into());
+        let body = format!("{:5000}", "{}");
+        let route = route(path).expect("a route");
+        read(body, route, Revision::NEVER_COMPACTED, 1 << 20, share, &budget).now_or_never().is_some()
+    });
+    assert_eq!(is_ready, [true, true, false]);
 }
 
 #[test]

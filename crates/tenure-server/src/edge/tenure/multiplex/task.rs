@@ -80,7 +80,7 @@ impl Runner {
             0 => Deadline::Never,
             ms => Deadline::In(Duration::from_millis(ms)),
         };
-        let served = gate::pass(&self.ctx, &mut head, deadline, |head, user| {
+        let served = gate::pass(&self.ctx, &mut head, request.len(), deadline, |head, user| {
             counted.count_received(request.len());
             self.methods.call(&self.ctx, head, request, user)
         });
