@@ -239,6 +239,8 @@ fn spawn(
         .enable_all()
         // For long computations, such as sorting a large response.
         .max_blocking_threads(1)
+        // Other threads wake the task that answers renewals. By default, a busy runtime takes only every 31st task from their queue.
+        .global_queue_interval(2)
         .build()
         .with_context(|| format!("cannot create the runtime of {name}"))?;
     std::thread::Builder::new()

@@ -140,8 +140,11 @@ impl Caller {
         extensions.get().cloned().unwrap_or_default()
     }
 
-    pub(crate) fn decode_budget(&self) -> &DecodeBudget {
-        &self.connection.decode_budget
+    /// Waits until the request may be decoded. A put has no lists, so it is cheap to decode, and waiting would only make batches smaller.
+    pub(crate) async fn wait_to_decode(&self, request_bytes: usize) {
+        if self.path != "/etcdserverpb.KV/Put" {
+            self.connection.decode_budget.admit(request_bytes).await;
+        }
     }
 
     /// Takes a request apart.

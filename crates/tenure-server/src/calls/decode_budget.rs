@@ -1,5 +1,5 @@
 //! Keeps a burst of requests from blocking a serving thread. Calls with a single request wait here before they are decoded, whether they
-//! are ordinary, multiplexed or JSON. So do transactions on a stream. Renewals never wait.
+//! are ordinary, multiplexed or JSON. So do transactions on a stream. Renewals and gRPC puts never wait.
 //!
 //! 16 KiB can hold thousands of leases or operations, which take milliseconds to decode. A runtime runs its tasks in order, so a renewal
 //! would wait behind hundreds of such requests. The budget admits only a few of them each time that the runtime polls its sockets.

@@ -83,7 +83,7 @@ where
                 Size::Medium(bytes) => {
                     request.body_mut().complete(bytes).await;
                     let caller = Caller::of(request.extensions());
-                    caller.decode_budget().admit(bytes).await;
+                    caller.wait_to_decode(bytes).await;
                 }
                 Size::Large => request.body_mut().complete(message_bytes_max).await,
             }

@@ -138,7 +138,7 @@ pub(super) async fn pass<M, F: Future<Output = Result<tonic::Response<M>, Status
             None
         };
         let caller = Caller::of(&head.extensions);
-        caller.decode_budget().admit(request_bytes).await;
+        caller.wait_to_decode(request_bytes).await;
         serve(head, handle).await
     });
     let served = poll_fn(|cx| match handle::within(timeout, || serving.as_mut().poll(cx)) {

@@ -758,3 +758,23 @@ async fn connect_tls(url: &ListenUrl) -> (Client, tokio::task::JoinHandle<Result
     let (client, connection) = h2::client::handshake(stream).await.expect("HTTP/2");
     (client, tokio::spawn(connection))
 }
+
+#[test]
+fn a_busy_runtime_alternates_with_tasks_from_other_threads() {
+    let (ran, order) = std::sync::mpsc::channel();
+    let run = move |runtime: tokio::runtime::Runtime| {
+        let task = |is_remote: bool| {
+            let ran = ran.clone();
+            async move { ran.send(is_remote).unwrap() }
+        };
+        // Outside `block_on`, tasks enter the queue for other threads.
+        for _ in 0..10 {
+            runtime.spawn(task(true));
+        }
+        runtime.block_on(async {
+            (0..100).map(|_| task(false)).collect::<tokio::task::JoinSet<_>>().join_all().await
+        });
+    };
+    super::spawn("serve".to_owned(), run).unwrap().join().unwrap();
+    assert_eq!(order.iter().take(20).filter(|is_remote| *is_remote).count(), 10);
+}

@@ -38,14 +38,16 @@ async fn assert_overtakes(send: impl AsyncFn(Channel, Vec<usize>)) {
     assert!(!last.value.is_empty(), "a small request was applied last");
 }
 
-fn put(bytes: usize) -> pb::PutRequest {
-    pb::PutRequest { key: "foo".into(), value: vec![0; bytes].into(), ..Default::default() }
+fn put(bytes: usize) -> pb::TxnRequest {
+    let put = pb::PutRequest { key: "foo".into(), value: vec![0; bytes].into(), ..Default::default() };
+    let request = Some(pb::request_op::Request::RequestPut(put));
+    pb::TxnRequest { success: vec![pb::RequestOp { request }], ..Default::default() }
 }
 
 #[test]
 fn a_small_call_overtakes_a_burst() {
     let send = async |channel: Channel, sizes: Vec<usize>| {
-        let call = async |bytes| KvClient::new(channel.clone()).put(put(bytes)).await.expect("a write");
+        let call = async |bytes| KvClient::new(channel.clone()).txn(put(bytes)).await.expect("a write");
         join_all(sizes.into_iter().map(call)).await;
     };
     simulate(async move || assert_overtakes(send).await);
@@ -56,7 +58,7 @@ fn a_small_multiplexed_call_overtakes_a_burst() {
     let send = async |channel: Channel, sizes: Vec<usize>| {
         let messages = sizes.into_iter().zip(1..).map(|(bytes, id)| {
             let request = put(bytes).encode_to_vec().into();
-            let call = Call { id, method: "/etcdserverpb.KV/Put".into(), request, ..Default::default() };
+            let call = Call { id, method: "/etcdserverpb.KV/Txn".into(), request, ..Default::default() };
             MultiplexRequest { calls: vec![call], cancel: Vec::new() }
         });
         let mut stream =
