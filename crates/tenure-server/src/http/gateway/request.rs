@@ -25,7 +25,7 @@ pub(super) const MESSAGES_MAX: usize = 10_000;
 /// the response.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The gRPC messages of a request. `share` counts the body until it is converted.
+/// The gRPC messages of a request. `share` counts the body while it arrives, and a large one until it is converted.
 pub(super) async fn read<B>(
     mut body: B,
     route: &'static Route,
@@ -42,6 +42,8 @@ where
     let bytes = json.len();
     // Renewals are streams, and must not wait.
     if !route.has_request_stream && !large::is_large(bytes) {
+        // The budget has its own limit for waiting requests. If they kept their shares, a burst would be refused.
+        drop(share);
         decode_budget.admit(bytes).await;
     }
     Weighed::new(json, bytes).map(move |json| messages(&json, route, compacted)).await?.map(Bytes::from)

@@ -1,6 +1,9 @@
 //! Tests of the routes and the conversions. Whole calls are tested in `tests/server/gateway.rs` and in `compat`.
 
+use std::sync::Arc;
+
 use futures_util::FutureExt;
+use futures_util::future::try_join_all;
 use prost::Message as _;
 use tenure_proto::{etcdserverpb as pb, leases};
 use tenure_state::ids::{MemberId, Revision};
@@ -36,6 +39,18 @@ async fn renewals_do_not_wait_for_the_decode_budget() {
         read(body, route, Revision::NEVER_COMPACTED, 1 << 20, share, &budget).now_or_never().is_some()
     });
     assert_eq!(is_ready, [true, true, false]);
+}
+
+#[tokio::test]
+async fn a_burst_that_waits_for_the_decode_budget_is_not_refused() {
+    let budget = DecodeBudget::default();
+    let memory = Arc::new(RequestMemory::new(100_000, &Metrics::new(MemberId(1), 1, false)));
+    let route = route("/v3/kv/txn").expect("a route");
+    let burst = (0..10).map(|_| {
+        let share = Share::new(Arc::clone(&memory));
+        read(format!("{:60000}", "{}"), route, Revision::NEVER_COMPACTED, 1 << 20, share, &budget)
+    });
+    try_join_all(burst).await.expect("each body fits");
 }
 
 #[test]
