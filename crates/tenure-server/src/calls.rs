@@ -71,11 +71,7 @@ impl Dispatcher {
         let Some(method) = metrics.grpc.find(request.uri().path()) else {
             // `Calls.Multiplex` and `Transactions.Run` make calls themselves.
             request.extensions_mut().insert(self.clone());
-            let mut request = request.map(GrpcBody::new);
-            // Unlike `Multiplex`, it decodes each request before it makes the call.
-            if request.uri().path() == "/tenure.v1.Transactions/Run" {
-                request = request.map(|body| self.connection.decode_budget.admit_frames(body));
-            }
+            let request = request.map(GrpcBody::new);
             return Calling { future: services.call(request), call: None, reading: reading.clone() };
         };
         let call = self.begin(method, request.headers());

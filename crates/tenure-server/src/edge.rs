@@ -3,7 +3,8 @@
 //!
 //! A service makes no decisions. It converts the request, asks the replica through [`Handle`], and converts the response. No task is
 //! spawned for a request or a stream. The state of an open stream is a few fields, polled by the task that sends its responses. The
-//! exceptions are [`reflection`], whose library spawns a task for each stream, and multiplexed calls, which get no task from hyper.
+//! exceptions are [`reflection`], whose library spawns a task for each stream, multiplexed calls, which get no task from hyper, and
+//! requests that use the [`decode_budget`](crate::calls::decode_budget).
 
 mod admission;
 mod decoding;
@@ -302,7 +303,7 @@ pub(crate) fn services(ctx: Context) -> Services {
         checked!(pb::lease_server::LeaseServer<_>, etcd::lease::Lease::new),
         checked!(tenure_proto::leases::leases_server::LeasesServer<_>, tenure::Leases::new),
         named(Gate::new(tenure::Calls::server, ctx.clone())),
-        named(Gate::new(tenure::Transactions::server, ctx.clone())),
+        named(Gate::new(tenure::Transactions::new, ctx.clone())),
         checked!(tenure_proto::leases::caches_server::CachesServer<_>, tenure::Caches::new),
         checked!(tenure_proto::leases::clients_server::ClientsServer<_>, tenure::Clients::new),
         checked!(tenure_proto::leases::events_server::EventsServer<_>, tenure::Events::new),

@@ -263,12 +263,24 @@ impl Drop for Part<'_> {
 mod tests {
     use std::io::{BufRead, BufReader};
 
+    use futures_util::FutureExt;
     use prometheus::IntCounter;
     use serde_json::{Value, json};
     use tenure_state::ids::LeaseId;
 
     use super::*;
     use crate::config::{AuditConfig, LogOutput};
+
+    #[tokio::test]
+    async fn a_put_does_not_wait_for_the_decode_budget() {
+        let connection = Arc::new(Connection::default());
+        connection.decode_budget.admit(1 << 20).await;
+        let is_ready = ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn"].map(|path| {
+            let caller = Caller { connection: Arc::clone(&connection), path, ..Caller::default() };
+            caller.wait_to_decode(8 << 10).now_or_never().is_some()
+        });
+        assert_eq!(is_ready, [true, false]);
+    }
 
     #[test]
     fn a_failed_write_that_may_be_applied_lists_all_its_leases() {

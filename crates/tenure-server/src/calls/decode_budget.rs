@@ -6,12 +6,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, stream};
-use http_body_util::{BodyExt, StreamBody};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::yield_now;
-use tonic::body::Body;
 
 /// Requests up to this size never wait. Decoding one cannot cost much more than the rest of its call.
 pub(crate) const FREE_BYTES: usize = 1 << 10;
@@ -65,18 +61,6 @@ impl DecodeBudget {
         });
         // Fails only if the runtime stops.
         let _ = admitted.await;
-    }
-
-    /// For a stream whose messages are no larger than a frame.
-    pub(super) fn admit_frames(&self, body: Body) -> Body {
-        Body::new(StreamBody::new(
-            stream::unfold((self.clone(), body), async |(budget, mut body)| {
-                let frame = body.frame().await?;
-                budget.admit(frame.as_ref().map_or(0, |frame| frame.data_ref().map_or(0, Bytes::len))).await;
-                Some((frame, (budget, body)))
-            })
-            .fuse(),
-        ))
     }
 }
 
@@ -141,16 +125,6 @@ mod tests {
         assert!(budget.admit(BUDGET_BYTES).now_or_never().is_some());
         queued.await;
         assert_eq!(budget.queue_bytes.available_permits(), QUEUE_BYTES_MAX);
-    }
-
-    #[tokio::test]
-    async fn a_frame_waits_and_survives_a_cancelled_read() {
-        let budget = DecodeBudget::default();
-        budget.admit(BUDGET_BYTES).await;
-        let data = "x".repeat(FREE_BYTES + 1);
-        let mut body = budget.admit_frames(Body::new(data.clone()));
-        assert!(body.frame().now_or_never().is_none());
-        assert_eq!(body.collect().await.unwrap().to_bytes(), data);
     }
 
     #[tokio::test(start_paused = true)]

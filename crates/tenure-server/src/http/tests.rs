@@ -1,5 +1,6 @@
 //! Tests of the bodies that tools parse, with a thread in place of the replica.
 
+use futures_util::FutureExt;
 use http_body_util::{BodyExt, Empty};
 use tenure_mailbox::mailbox;
 use tenure_replica::effect::{Answer, Header};
@@ -268,4 +269,13 @@ async fn browsers_are_told_who_may_call() {
     http.cors = vec!["https://ours".to_owned()];
     assert_eq!(allowed(&http, "https://ours").as_deref(), Some("https://ours"));
     assert_eq!(allowed(&http, "https://theirs"), None);
+}
+
+#[tokio::test]
+async fn a_burst_on_one_thread_does_not_use_the_decode_budget_of_another() {
+    let router = Router::new(Services::default(), None, Arc::new(http(leader())));
+    let threads = [router.for_thread(), router.for_thread()];
+    threads[0].decode_budget.admit(1 << 20).await;
+    let is_ready = threads.map(|thread| thread.decode_budget.admit(1 << 20).now_or_never().is_some());
+    assert_eq!(is_ready, [false, true]);
 }

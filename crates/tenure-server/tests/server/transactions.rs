@@ -2,11 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use prost::Message;
+use tenure_proto::codec::SmallCodec;
 use tenure_proto::etcdserverpb as pb;
 use tenure_proto::leases::transactions_client::TransactionsClient;
 use tenure_proto::leases::{KeyChange, RunRequest};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::client::Grpc;
+use tonic::codec::CompressionEncoding;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
@@ -94,6 +98,42 @@ async fn an_error_ends_the_stream_before_later_messages() {
         assert!(error.message().contains(text), "{error}");
     }
     assert_eq!(served.keys().await, [""; 0]);
+}
+
+/// Sends one compressed message, which has the field `txn` once for each part.
+async fn send_parts(served: &Served, method: &str, parts: Vec<Vec<u8>>) -> Result<pb::TxnResponse, Status> {
+    #[derive(Message)]
+    struct Parts(#[prost(bytes, repeated, tag = "1")] Vec<Vec<u8>>);
+
+    let path = format!("/tenure.v1.Transactions/{method}").parse().expect("a path");
+    let mut client = Grpc::new(served.channel()).send_compressed(CompressionEncoding::Gzip);
+    client.ready().await.expect("it is connected");
+    Ok(within(client.unary(Request::new(Parts(parts)), path, SmallCodec::default())).await?.into_inner())
+}
+
+#[tokio::test]
+async fn a_transaction_can_be_empty_or_have_several_parts() {
+    let served = Served::start().await;
+    assert!(send_parts(&served, "Run", vec![Vec::new()]).await.expect("it is valid").succeeded);
+    let parts = ["a", "b"].map(|key| then(vec![op_put(key, "")]).encode_to_vec());
+    send_parts(&served, "Run", parts.to_vec()).await.expect("a write");
+    assert_eq!(served.keys().await, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn a_transaction_is_not_decoded_before_its_call() {
+    let served = Served::start().await;
+    let error = send_parts(&served, "Run", vec![vec![0xff]]).await.expect_err("it is malformed");
+    assert_eq!(error.code(), Code::Internal, "{error}");
+    let labels = r#"grpc_code="Internal",grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary""#;
+    until(&served, &format!("grpc_server_handled_total{{{labels}}} 1")).await;
+}
+
+#[tokio::test]
+async fn another_method_is_refused() {
+    let served = Served::start().await;
+    let error = send_parts(&served, "Walk", vec![Vec::new()]).await.expect_err("it does not exist");
+    assert_eq!(error.code(), Code::Unimplemented, "{error}");
 }
 
 #[tokio::test]

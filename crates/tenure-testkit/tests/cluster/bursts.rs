@@ -9,7 +9,8 @@ use serde_json::json;
 use tenure_client::{Get, etcdserverpb as pb};
 use tenure_proto::etcdserverpb::kv_client::KvClient;
 use tenure_proto::leases::calls_client::CallsClient;
-use tenure_proto::leases::{Call, MultiplexRequest};
+use tenure_proto::leases::transactions_client::TransactionsClient;
+use tenure_proto::leases::{Call, MultiplexRequest, RunRequest};
 use tenure_testkit::{TestCluster, simulate};
 use tokio::time::sleep;
 use tonic::body::Body;
@@ -64,6 +65,19 @@ fn a_small_multiplexed_call_overtakes_a_burst() {
         let mut stream =
             CallsClient::new(channel).multiplex(tokio_stream::iter(messages)).await.expect("a stream");
         while stream.get_mut().message().await.expect("no error").is_some() {}
+    };
+    simulate(async move || assert_overtakes(send).await);
+}
+
+#[test]
+fn a_small_transaction_overtakes_a_burst_on_other_streams() {
+    let send = async |channel: Channel, sizes: Vec<usize>| {
+        let run = async |bytes| {
+            let messages = tokio_stream::once(RunRequest { txn: Some(put(bytes)), wait_for: None });
+            let mut stream = TransactionsClient::new(channel.clone()).run(messages).await.expect("a stream");
+            stream.get_mut().message().await.expect("a write");
+        };
+        join_all(sizes.into_iter().map(run)).await;
     };
     simulate(async move || assert_overtakes(send).await);
 }

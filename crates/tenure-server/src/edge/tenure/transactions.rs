@@ -1,47 +1,84 @@
 //! Transactions on a stream. Each message becomes a call of `KV.Txn`, so logins, limits, metrics and the audit log need no code here. The
 //! stream itself is not counted.
 
+use std::convert::Infallible;
+use std::future::ready;
 use std::pin::Pin;
+use std::task::{Context as TaskContext, Poll};
 
 use bytes::Bytes;
 use futures_util::stream;
 use http_body::Frame;
 use http_body_util::{BodyExt, Full};
+use tenure_proto::codec::SmallCodec;
 use tenure_proto::etcdserverpb::TxnResponse;
 use tenure_proto::leases as pb;
-use tenure_proto::leases::transactions_server::{self, TransactionsServer};
+use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
-use tonic::codegen::{BoxStream, http};
+use tonic::codegen::{BoxFuture, BoxStream, Service, http};
+use tonic::server::{Grpc, NamedService};
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::key_wait::KeyWait;
 use crate::calls::{Dispatcher, Sent, request_memory};
 use crate::edge::{Context, encoded_body, errors, large};
 
+const RUN: &str = "/tenure.v1.Transactions/Run";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 /// This metadata is about the stream, not about its transactions.
 const OF_STREAM: [&str; 2] = ["grpc-encoding", "hasleader"];
 /// Larger messages would have to count towards the memory for requests.
 const MESSAGE_BYTES_MAX: usize = request_memory::FREE_BYTES as usize;
 
+/// A [`pb::RunRequest`] whose transaction is still encoded. Only its call decodes it, within the decode budget.
+#[derive(prost::Message)]
+struct RunRequest {
+    /// Protobuf allows a message in several parts. Joining their bytes merges them.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    txn: Vec<Bytes>,
+    #[prost(message, optional, tag = "2")]
+    wait_for: Option<pb::KeyChange>,
+}
+
+/// The service is handwritten, because it has its own [`RunRequest`].
+#[derive(Clone)]
 pub(crate) struct Transactions {
     ctx: Context,
 }
 
-impl Transactions {
-    pub(crate) fn server(ctx: Context) -> TransactionsServer<Transactions> {
-        TransactionsServer::new(Transactions { ctx })
+impl NamedService for Transactions {
+    const NAME: &'static str = pb::transactions_server::SERVICE_NAME;
+}
+
+impl Service<http::Request<Body>> for Transactions {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut TaskContext<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        if request.uri().path() != RUN {
+            let text = format!("unknown method {}", request.uri().path());
+            return Box::pin(ready(Ok(Status::unimplemented(text).into_http())));
+        }
+        let service = self.clone();
+        let run = tower::service_fn(move |request| ready(Ok(service.run(request))));
+        let mut grpc = Grpc::new(SmallCodec::default())
             .accept_compressed(CompressionEncoding::Gzip)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+        Box::pin(async move { Ok(grpc.streaming(run, request).await) })
     }
 }
 
-#[tonic::async_trait]
-impl transactions_server::Transactions for Transactions {
-    async fn run(
-        &self,
-        request: Request<Streaming<pb::RunRequest>>,
-    ) -> Result<Response<BoxStream<TxnResponse>>, Status> {
+impl Transactions {
+    pub(crate) fn new(ctx: Context) -> Transactions {
+        Transactions { ctx }
+    }
+
+    fn run(&self, request: Request<Streaming<RunRequest>>) -> Response<BoxStream<TxnResponse>> {
         let (metadata, mut extensions, requests) = request.into_parts();
         let dispatcher = extensions.remove().expect("each call of this method gets a dispatcher");
         let (mut head, ()) = http::Request::default().into_parts();
@@ -56,7 +93,7 @@ impl transactions_server::Transactions for Transactions {
         let running = Box::new(Running { ctx, stopped, dispatcher, head, requests, response: None });
         let data =
             stream::try_unfold(running, async |mut running| Ok(Some((running.next().await?, running))));
-        Ok(encoded_body::respond(encoded_body::of(data)))
+        encoded_body::respond(encoded_body::of(data))
     }
 }
 
@@ -67,7 +104,7 @@ struct Running {
     dispatcher: Dispatcher,
     /// What all its calls have in common.
     head: http::request::Parts,
-    requests: Streaming<pb::RunRequest>,
+    requests: Streaming<RunRequest>,
     /// The rest of the current response.
     response: Option<Sent>,
 }
@@ -90,26 +127,37 @@ impl Running {
 
     async fn call(&mut self) -> Result<Sent, Status> {
         let due = async {
-            let pb::RunRequest { txn, wait_for } =
+            let RunRequest { txn, wait_for } =
                 self.requests.message().await?.ok_or_else(|| Status::ok(""))?;
-            let txn = txn.ok_or_else(|| Status::invalid_argument("tenure: the request has no txn"))?;
+            let body = body_of(txn)?;
             if let Some(pb::KeyChange { key, revision, timeout_ms }) = wait_for {
                 KeyWait::new(key, revision, timeout_ms)?.run(&self.ctx, &self.head).await;
             }
-            Ok::<_, Status>(txn)
+            Ok::<_, Status>(body)
         };
-        let txn = tokio::select! {
+        let body = tokio::select! {
             biased;
             () = &mut self.stopped => return Err(errors::stopped()),
-            txn = due => txn?,
+            body = due => body?,
         };
-        let body = Full::new(large::encode(&txn)?);
-        // It can be much larger than its encoding, and the call may wait.
-        drop(txn);
         let Ok(response) = self.dispatcher.call(http::Request::from_parts(self.head.clone(), body)).await;
         check(response.headers())?;
         Ok(response.into_body())
     }
+}
+
+/// The body of the call for a transaction.
+fn body_of(parts: Vec<Bytes>) -> Result<Full<Bytes>, Status> {
+    if parts.is_empty() {
+        return Err(Status::invalid_argument("tenure: the request has no txn"));
+    }
+    let len = parts.iter().map(Bytes::len).sum();
+    let mut body = Vec::with_capacity(large::PREFIX_BYTES + len);
+    body.extend(large::prefix(len)?);
+    for part in parts {
+        body.extend_from_slice(&part);
+    }
+    Ok(body.into())
 }
 
 /// Returns the error in the headers or trailers of a response.
