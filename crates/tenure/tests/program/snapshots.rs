@@ -97,11 +97,11 @@ struct Seen {
 }
 
 /// Reads responses until this revision arrives or the watch is cancelled because of a compaction.
-async fn see(mut responses: mpsc::UnboundedReceiver<pb::WatchResponse>, until: i64) -> Seen {
+async fn see(mut responses: mpsc::UnboundedReceiver<tonic::Result<pb::WatchResponse>>, until: i64) -> Seen {
     let mut seen = Seen { revisions: Vec::new(), compacted: None };
     while seen.revisions.last().is_none_or(|last| *last < until) {
         let response = tokio::time::timeout(WAIT_TIMEOUT, responses.recv()).await;
-        let response = response.expect("something comes").expect("the stream goes on");
+        let response = response.expect("something comes").expect("the stream goes on").expect("no error");
         seen.revisions
             .extend(response.events.iter().filter_map(|event| Some(event.kv.as_ref()?.mod_revision)));
         if response.canceled {
@@ -116,7 +116,9 @@ async fn see(mut responses: mpsc::UnboundedReceiver<pb::WatchResponse>, until: i
 /// Pauses a member until it needs a snapshot, while a client watches there. Returns the revisions before and after, and
 /// what the client received.
 async fn watched_over_a_snapshot(compacts: bool) -> (i64, i64, Seen) {
-    let cluster = Cluster::start_durable(3, &SHORT_LOG);
+    // A member ends its watches if it waits five election timeouts for a snapshot. With the default, a slow disk can take that long.
+    let election_timeout = format!("--election-timeout={}", WAIT_TIMEOUT.as_millis() / 5);
+    let cluster = Cluster::start_durable(3, &[&SHORT_LOG[..], &[&election_timeout]].concat());
     let began = cluster.put_many("k", 10, 100).await;
     cluster.wait_until_equal().await;
     let away = cluster.follower();
@@ -124,7 +126,7 @@ async fn watched_over_a_snapshot(compacts: bool) -> (i64, i64, Seen) {
     let (_ask, mut watch) = member.watch(0).await;
     let (pass_on, responses) = mpsc::unbounded_channel();
     tokio::spawn(async move {
-        while let Ok(Some(response)) = watch.message().await {
+        while let Some(response) = watch.message().await.transpose() {
             let _ = pass_on.send(response);
         }
     });
