@@ -448,14 +448,18 @@ impl Consensus {
                 (u64::from_le_bytes(context), read.index)
             })
             .collect();
-        // A leader's messages do not depend on its own disk.
         let mut of_leader = ready.take_messages();
         if commits {
             notices::mark(&mut of_leader, self.node.raft.prs());
         }
-        self.messages.extend(of_leader);
         let mut messages = ready.take_persisted_messages();
-        if !votes && self.is_vote_durable() {
+        if votes || !self.is_vote_durable() {
+            // A sole voter leads before its term is durable. After a crash, it would use that term again for other entries, and a learner
+            // could not tell them from those that it already has.
+            messages.extend(of_leader);
+        } else {
+            // A leader sends entries while it writes them to its own disk.
+            self.messages.extend(of_leader);
             // Once the term is durable, heartbeat responses do not depend on the disk either. So a slow disk does not make a live follower
             // look dead, and does not delay reads.
             let is_heard =
