@@ -8,8 +8,7 @@ mod elections;
 mod log;
 mod logging;
 mod notices;
-
-use std::collections::VecDeque;
+mod unpersisted;
 
 use bytes::Bytes;
 use raft::eraftpb::{
@@ -20,6 +19,7 @@ use tenure_state::ids::{MemberId, Nanos};
 
 use self::convert::{conf_change, from_peer, single, to_conf_state, to_log_entry, to_peer};
 use self::log::Log;
+use self::unpersisted::{Unpersisted, Waiting};
 use crate::effect::{Append, HardState, PeerProgress};
 use crate::entry::{LogEntry, Reconfig};
 use crate::membership::Membership;
@@ -80,9 +80,7 @@ pub(crate) struct Role {
 pub(crate) struct Consensus {
     node: RawNode<Log>,
     seed: u64,
-    /// Readies that are not durable yet. A Ready that needs no disk still waits for those before it, as otherwise Raft would count them as
-    /// durable too.
-    unpersisted: VecDeque<Unpersisted>,
+    unpersisted: Unpersisted,
     /// Messages that can be sent, because everything that they promise is durable.
     messages: Vec<Message>,
     /// The hard state changed since it was last written.
@@ -96,16 +94,6 @@ pub(crate) struct Consensus {
     called: Option<Message>,
     /// Votes for this member that arrived before its own was durable. Raft counts the own vote at once, so it would lead too early.
     early_votes: Vec<Message>,
-}
-
-struct Unpersisted {
-    number: u64,
-    /// The batch that makes it durable.
-    batch: Option<u64>,
-    /// Contains a new term or vote.
-    votes: bool,
-    /// Can be sent when it is durable.
-    messages: Vec<Message>,
 }
 
 impl Consensus {
@@ -140,7 +128,7 @@ impl Consensus {
         let mut consensus = Consensus {
             node,
             seed,
-            unpersisted: VecDeque::new(),
+            unpersisted: Unpersisted::default(),
             messages: Vec::new(),
             unwritten: false,
             next_batch: 1,
@@ -224,10 +212,29 @@ impl Consensus {
         let message = from_peer(self.node.raft.id, from, message);
         if is_call && is_behind {
             self.called = Some(message);
+        } else if self.has_no_room_for(&message) {
+            self.skip(&message);
         } else {
             self.step(message);
         }
         true
+    }
+
+    fn has_no_room_for(&self, message: &Message) -> bool {
+        let raft = &self.node.raft;
+        self.unpersisted.is_full()
+            && message.get_msg_type() == MessageType::MsgAppend
+            && (message.from, message.term) == (raft.leader_id, raft.term)
+    }
+
+    /// Drops the entries of an append, which the leader sends again later. The append still shows that the leader is alive, and whether the
+    /// others commit without this member.
+    fn skip(&mut self, append: &Message) {
+        let raft = &mut self.node.raft;
+        raft.election_elapsed = 0;
+        // If this entry has the leader's term, the log up to it is the same as the leader's.
+        let index = append.commit.min(raft.raft_log.last_index());
+        raft.raft_log.maybe_commit(index, append.term);
     }
 
     fn step(&mut self, message: Message) {
@@ -387,7 +394,10 @@ impl Consensus {
         if !self.has_ready() {
             return None;
         }
-        let mut round = Round::default();
+        let mut round = Round { reads: self.take_reads(), ..Round::default() };
+        if self.unpersisted.is_long() {
+            self.take_repeated_messages();
+        }
         if self.node.has_ready() {
             self.ready(&mut round);
         }
@@ -399,6 +409,33 @@ impl Consensus {
             }
         }
         Some(round)
+    }
+
+    /// Confirmed reads do not depend on the disk, so they need no Ready.
+    fn take_reads(&mut self) -> Vec<(u64, u64)> {
+        let reads = self.node.raft.read_states.drain(..).map(|read| {
+            let context = read.request_ctx.as_slice().try_into().expect("every context is a number of ours");
+            (u64::from_le_bytes(context), read.index)
+        });
+        reads.collect()
+    }
+
+    /// Avoids a Ready that would have only messages which Raft repeats with each heartbeat. Those that would wait for the disk are dropped.
+    fn take_repeated_messages(&mut self) {
+        let messages = std::mem::take(&mut self.node.raft.msgs);
+        if self.node.has_ready() {
+            self.node.raft.msgs = messages;
+            return;
+        }
+        for message in messages {
+            match message.get_msg_type() {
+                MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse | MessageType::MsgAppend => {
+                    self.messages.extend(self.is_vote_durable().then_some(message));
+                }
+                MessageType::MsgAppendResponse => {}
+                _ => self.node.raft.msgs.push(message),
+            }
+        }
     }
 
     fn ready(&mut self, round: &mut Round) {
@@ -414,6 +451,7 @@ impl Consensus {
             self.restored = Some(index);
         }
         let entries = ready.take_entries();
+        let bytes = unpersisted::bytes_of(&entries);
         let is_log_durable = entries.is_empty() && self.unpersisted.is_empty();
         let commits = self.committed() > self.node.store().hard_state.commit;
         let mut votes = false;
@@ -439,15 +477,6 @@ impl Consensus {
         self.node.mut_store().append(entries);
 
         round.committed = ready.take_committed_entries().iter().map(to_log_entry).collect();
-        round.reads = ready
-            .take_read_states()
-            .into_iter()
-            .map(|read| {
-                let context =
-                    read.request_ctx.as_slice().try_into().expect("every context is a number of ours");
-                (u64::from_le_bytes(context), read.index)
-            })
-            .collect();
         let mut of_leader = ready.take_messages();
         if commits {
             notices::mark(&mut of_leader, self.node.raft.prs());
@@ -471,14 +500,14 @@ impl Consensus {
             self.messages
                 .extend(messages.extract_if(.., |message| elections::is_request_of_successor(message)));
         }
-        self.unpersisted.push_back(Unpersisted { number, batch, votes, messages });
+        self.unpersisted.push(Waiting { number, batch, votes, bytes, messages });
         self.node.advance_append_async(ready);
         self.persisted_through(None);
     }
 
     /// Whether the disk has the current term and vote.
     pub(crate) fn is_vote_durable(&self) -> bool {
-        !self.unpersisted.iter().any(|ready| ready.votes)
+        !self.unpersisted.has_vote()
     }
 
     /// All batches up to this one are durable.
@@ -490,13 +519,7 @@ impl Consensus {
 
     fn persisted_through(&mut self, durable: Option<u64>) {
         let mut last = None;
-        while let Some(first) = self.unpersisted.front() {
-            match (first.batch, durable) {
-                (None, _) => {}
-                (Some(batch), Some(durable)) if batch <= durable => {}
-                _ => break,
-            }
-            let first = self.unpersisted.pop_front().expect("it was just looked at");
+        while let Some(first) = self.unpersisted.pop(durable) {
             last = Some(first.number);
             self.messages.extend(first.messages);
         }

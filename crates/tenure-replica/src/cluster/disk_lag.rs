@@ -24,7 +24,7 @@ pub enum Lag {
     Stuck,
 }
 
-/// Raft's limit on entries in flight bounds the queues.
+/// The limit on entries that are not durable bounds the queues.
 #[derive(Debug)]
 pub(crate) struct DiskLag {
     election_timeout: Nanos,

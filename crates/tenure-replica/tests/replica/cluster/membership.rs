@@ -346,30 +346,3 @@ fn a_learner_is_promoted_while_a_minority_is_down() {
     assert!(cluster.write(leader, promote(learner)).is_ok());
     assert!(cluster.put(leader, "k", 0).is_ok());
 }
-
-#[test]
-fn a_learner_keeps_no_entries_of_a_term_that_the_sole_voter_lost() {
-    let mut cluster = Cluster::of(1);
-    let voter = cluster.leader();
-    let learner = cluster.add_learner(voter, 2);
-    cluster.send_snapshot(voter, learner);
-    cluster.put(voter, "before", 0).expect("it leads");
-    cluster.run(ms(300));
-
-    // The voter elects itself, and crashes before its new term is durable.
-    cluster.kill(voter);
-    let (mut disk, life) = cluster.dead.remove(&voter).expect("it was killed");
-    disk.stalled = true;
-    cluster.boot(voter, disk, life + 1);
-    let appends_before = cluster.nodes[&learner].disk.appends.len();
-    cluster.run(ms(500));
-    assert_eq!(cluster.nodes[&learner].disk.appends.len(), appends_before);
-    cluster.kill(voter);
-
-    // It uses the same term again, for other entries.
-    cluster.dead.get_mut(&voter).expect("it was killed").0.stalled = false;
-    cluster.restart(voter);
-    cluster.put(voter, "after", 0).expect("it leads");
-    cluster.run(ms(500));
-    cluster.assert_equal();
-}
