@@ -130,8 +130,8 @@ impl Op {
     /// Whether the request may have been executed although the response does not say so.
     pub fn is_unknown(&self) -> bool {
         match &self.answer {
-            // A renewal may be on its way to a leader that does not respond. Writes are not sent in this case.
-            Some((_, Err(Failure::NoLeader))) => matches!(self.ask, Ask::Renew(_)),
+            // A renewal may be on its way to the leader. Writes are not sent in these cases.
+            Some((_, Err(Failure::NoLeader | Failure::Stuck))) => matches!(self.ask, Ask::Renew(_)),
             None | Some((_, Err(Failure::LeaderChanged | Failure::TimedOut | Failure::Stopped))) => true,
             Some((_, Ok(_))) => false,
             // A transfer of leadership changes no data.
