@@ -127,6 +127,7 @@ impl DivergenceCheck {
                             parent: row.terms.parent,
                             details: row.terms.details().clone(),
                             granted: h,
+                            granted_clock: row.granted_at,
                             ..Lease::default()
                         });
                     // After a restart, a member applies old entries again. A take-over does not change the base.

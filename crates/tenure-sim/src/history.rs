@@ -176,6 +176,8 @@ pub struct Lease {
     pub details: LeaseDetails,
     /// When the grant was first applied.
     pub granted: u64,
+    /// The time of the grant on the lease clock. A lifetime counts from here, however long the commit took.
+    pub granted_clock: Nanos,
     /// When a grant or renewal was last applied.
     pub renewed: u64,
     /// All those times. A member that gets no answer sends a renewal again, so one request can cause several.

@@ -2,7 +2,7 @@
 
 use super::{Evidence, Report, Said, broken};
 use crate::clock::{MS, SEC, shortest};
-use crate::history::covered;
+use crate::history::{History, Lease, covered};
 
 const PROMISE: &str = "L18";
 /// Pauses up to this count for leases, including the 15 ms for which the process may have slept before.
@@ -43,9 +43,7 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
         let lost = covered(lost.map(|(from, to)| (from + COUNTED, *to)).collect(), send, end.at);
         let ran = end.at - send - lost;
         // No renewal extends a lifetime.
-        let granted = history.leases[life].granted;
-        let lifetime = history.leases[life].details.lifetime;
-        let is_over = !lifetime.is_zero() && granted + lifetime.0 <= end.at;
+        let is_over = is_lifetime_over(history, &history.leases[life], end.at);
         let is_in_time = !is_over && op.send + WAY < send + shortest(left);
         if ran < shortest(left)
             || (is_in_time && could_read(&history.pauses(op.member, send.saturating_sub(SEC), end.at)))
@@ -59,6 +57,12 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
     }
 }
 
+fn is_lifetime_over(history: &History, lease: &Lease, at: u64) -> bool {
+    let lifetime = lease.details.lifetime;
+    let stamp = history.stamps.iter().rfind(|stamp| stamp.at <= at);
+    !lifetime.is_zero() && stamp.is_some_and(|stamp| lease.granted_clock + lifetime <= stamp.clock)
+}
+
 /// Whether a member had time to read its sockets after each of these pauses.
 fn could_read(pauses: &[(u64, u64)]) -> bool {
     pauses.windows(2).all(|pair| pair[0].1 + RUNS <= pair[1].0)
@@ -66,9 +70,11 @@ fn could_read(pauses: &[(u64, u64)]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tenure_state::ids::Nanos;
+
     use super::super::example::Example;
     use super::*;
-    use crate::history::Outage;
+    use crate::history::{Outage, Stamp};
 
     /// A lease of 2 s that is granted at 1 s and ends at 6 s, a renewal that waits until then, and a pause from 2 to 4 s.
     fn example(renewed: u64) -> Example {
@@ -93,5 +99,18 @@ mod tests {
     #[test]
     fn an_end_despite_a_renewal_in_the_socket_is_found() {
         example(2 * SEC).breaks(PROMISE);
+    }
+
+    #[test]
+    fn a_lifetime_explains_an_end_only_if_it_is_over_by_the_lease_clock() {
+        let mut example = example(2 * SEC);
+        for lease in example.history.leases.values_mut() {
+            (lease.granted_clock, lease.details.lifetime) = (Nanos(70 * SEC), Nanos(3 * SEC));
+            lease.base = Nanos(72 * SEC);
+        }
+        example.history.stamps = vec![Stamp { at: 6 * SEC - MS, clock: Nanos(73 * SEC) }];
+        example.is_good();
+        example.history.stamps[0].clock = Nanos(73 * SEC - MS);
+        example.breaks(PROMISE);
     }
 }
