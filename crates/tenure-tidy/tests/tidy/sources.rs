@@ -298,6 +298,7 @@ fn raft_in_one_file(repository: &Repository) -> Complaints {
         ("crates/tenure-replica/src/consensus/log.rs", "the library's storage"),
         ("crates/tenure-replica/src/consensus/logging.rs", "the library's logger"),
         ("crates/tenure-replica/src/consensus/notices.rs", "the library's messages"),
+        ("crates/tenure-replica/src/consensus/unpersisted.rs", "the library's messages"),
     ];
     only_listed(
         repository,
