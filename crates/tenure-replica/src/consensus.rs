@@ -212,24 +212,23 @@ impl Consensus {
         let message = from_peer(self.node.raft.id, from, message);
         if is_call && is_behind {
             self.called = Some(message);
-        } else if self.has_no_room_for(&message) {
-            self.skip(&message);
         } else {
             self.step(message);
         }
         true
     }
 
-    fn has_no_room_for(&self, message: &Message) -> bool {
+    /// Whether this is an append of the leader, and too much already waits for the disk.
+    pub(crate) fn must_skip(&self, from: MemberId, message: &Raft) -> bool {
         let raft = &self.node.raft;
         self.unpersisted.is_full()
-            && message.get_msg_type() == MessageType::MsgAppend
-            && (message.from, message.term) == (raft.leader_id, raft.term)
+            && message.kind() == RaftKind::Append
+            && (from.0, message.term) == (raft.leader_id, raft.term)
     }
 
     /// Drops the entries of an append, which the leader sends again later. The append still shows that the leader is alive, and whether the
     /// others commit without this member.
-    fn skip(&mut self, append: &Message) {
+    pub(crate) fn skip(&mut self, append: &Raft) {
         let raft = &mut self.node.raft;
         raft.election_elapsed = 0;
         // If this entry has the leader's term, the log up to it is the same as the leader's.

@@ -333,7 +333,10 @@ impl Replica {
         }
         let term = raft.term;
         let index = raft.commit;
-        if !self.consensus.receive(from, raft) {
+        if self.consensus.must_skip(from, &raft) {
+            self.consensus.skip(&raft);
+            self.catch_up.heard((term, index));
+        } else if !self.consensus.receive(from, raft) {
             self.halt(Halt::LostLog { term, index });
         }
     }

@@ -60,7 +60,14 @@ fn a_follower_keeps_a_limited_amount_of_entries_and_gets_the_rest_later() {
     assert_eq!(entries.map(|entry| entry.data.len()).sum::<usize>() >> 20, 64);
     assert_eq!(node.replica.lag(), Lag::Stuck);
 
+    // Its log has not grown for five election timeouts, so it refuses clients until it gets the rest.
+    cluster.run(Nanos::from_secs(5));
+    cluster.cut.insert((follower, leader));
     resume(&mut cluster, follower);
+    cluster.run(ms(500));
+    assert_eq!(cluster.nodes[&follower].replica.lag(), Lag::Stuck);
+
+    cluster.cut.clear();
     cluster.assert_equal();
     assert_eq!(cluster.keys(follower, LINEARIZABLE), Ok(vec!["k".to_owned()]));
 }
