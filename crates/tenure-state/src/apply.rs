@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::applied::{Applied, Change, EndCause, Progress, Reply, StepReply};
+use crate::applied::{Applied, Change, EndCause, Meta, Progress, Reply, StepReply};
 use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
 use crate::caches::PrefixSet;
@@ -43,11 +43,20 @@ pub(crate) struct Job {
     index: u64,
     work: Work,
     draft: Draft,
-    /// The statistics before this entry. They are reported until the entry is done.
+    before: Before,
+}
+
+/// What the state reports until an entry is done.
+struct Before {
     stats: Stats,
+    meta: Meta,
 }
 
 impl Job {
+    pub(crate) fn meta_before(&self) -> &Meta {
+        &self.before.meta
+    }
+
     pub(crate) fn events(&self) -> &[Event] {
         &self.draft.events
     }
@@ -132,22 +141,22 @@ impl State {
     pub fn apply(&mut self, entry: &Entry) -> Progress {
         assert!(self.job.is_none(), "an unfinished entry is finished before the next one");
         assert!(entry.index > self.applied, "entries are applied in order, each once");
-        let stats = self.stats();
+        let before = Before { stats: self.stats(), meta: self.meta() };
         let mut draft = Draft::new(self.mvcc.revision(), entry.unix_ms, Effort::new(self.slice_max));
         let turn = self.begin(entry, &mut draft);
-        self.end_turn(entry.index, turn, draft, stats)
+        self.end_turn(entry.index, turn, draft, before)
     }
 
     /// Continues an entry after [`Progress::Unfinished`]. No other entry may be applied before it is done. Reads see the state before
     /// it.
     pub fn resume(&mut self) -> Progress {
-        let Job { index, work, mut draft, stats } = self.job.take().expect("an entry is unfinished");
+        let Job { index, work, mut draft, before } = self.job.take().expect("an entry is unfinished");
         if self.bugs.has(Bug::SlicesShow) || self.bugs.has(Bug::DivergenceUnseen) {
             draft.next_revision();
         }
         draft.effort = Effort::new(self.slice_max);
         let turn = self.work_on(work, &mut draft);
-        self.end_turn(index, turn, draft, stats)
+        self.end_turn(index, turn, draft, before)
     }
 
     /// Whether the unfinished entry cannot continue before [`State::fetch`] gets values.
@@ -186,11 +195,11 @@ impl State {
         index: u64,
         turn: Result<WorkResult, Refusal>,
         mut draft: Draft,
-        stats: Stats,
+        before: Before,
     ) -> Progress {
         let reply = match turn {
             Ok(WorkResult::Unfinished(work)) => {
-                self.job = Some(Job { index, work: *work, draft, stats });
+                self.job = Some(Job { index, work: *work, draft, before });
                 return Progress::Unfinished;
             }
             Ok(WorkResult::Done(reply)) => Ok(reply),
@@ -562,7 +571,7 @@ impl State {
     /// Statistics as of the last finished entry.
     pub fn stats(&self) -> Stats {
         if let Some(job) = &self.job {
-            return job.stats;
+            return job.before.stats;
         }
         let of_records = self.mvcc.stats();
         let logical_bytes = self.logical_bytes();

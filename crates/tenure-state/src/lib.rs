@@ -494,7 +494,11 @@ impl State {
         self.auth.token(hash, self.clock())
     }
 
+    /// As of the last finished entry. If a checkpoint had a part of the next one, a restart would apply that part twice.
     pub fn meta(&self) -> Meta {
+        if let Some(job) = &self.job {
+            return job.meta_before().clone();
+        }
         Meta {
             applied: self.applied,
             clock: self.leases.clock(),

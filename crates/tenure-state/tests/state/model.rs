@@ -136,13 +136,13 @@ impl Rows {
 }
 
 fn apply(state: &mut State, entry: &Entry) -> Applied {
-    let before = (state.revision(), state.stats(), state.meta().applied);
+    let before = (state.revision(), state.stats(), state.meta());
     let mut progress = state.apply(entry);
     loop {
         match progress {
             Progress::Done(applied) => return applied,
             Progress::Unfinished => {
-                assert_eq!(before, (state.revision(), state.stats(), state.meta().applied));
+                assert_eq!(before, (state.revision(), state.stats(), state.meta()));
                 progress = state.resume();
             }
         }
