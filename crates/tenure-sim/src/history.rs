@@ -339,6 +339,8 @@ pub struct History {
     pub outages: Vec<(u64, u64, Outage)>,
     /// When each take-over was first applied.
     pub take_overs: Vec<u64>,
+    /// The members that proposed committed entries. A leader may crash before its take-over.
+    pub proposers: BTreeSet<u64>,
     /// When members became active leaders: (time, member).
     pub leaders: Vec<(u64, u64)>,
     /// Members that were disconnected from all others: (member, start, end).

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_replica::effect::Effect;
 use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
+use tenure_state::applied::Meta;
 use tenure_state::command::{Command, MemberChange, Write};
 use tenure_state::ids::Nanos;
 use tenure_state::members::Members;
@@ -23,6 +24,7 @@ pub struct Journal {
     lost: BTreeSet<u64>,
     roll: Roll,
     digests: BTreeMap<u64, u64>,
+    metas: BTreeMap<u64, Meta>,
 }
 
 struct Proposed {
@@ -159,6 +161,7 @@ impl Journal {
                         history.findings.push(Finding::Minority { index, term, count, voters });
                     }
                     let Some(proposed) = self.proposed.get(&(index, term)) else { continue };
+                    history.proposers.insert(proposed.member);
                     match &proposed.what {
                         What::Stamp(clock) => history.stamps.push(Stamp { at: proposed.at, clock: *clock }),
                         What::Change(change) => self.roll.change(change),
@@ -178,6 +181,17 @@ impl Journal {
         log.applied = log.applied.max(applied);
         let keep = log.applied.saturating_sub(1);
         log.terms = log.terms.split_off(&keep);
+    }
+
+    /// Compares the head of a checkpoint with those of other members. They end their turns at different points of the next entry, which must
+    /// not show.
+    pub fn meta(&mut self, member: u64, meta: &Meta, history: &mut History) {
+        // If a cluster grew from one member, and that one starts again with an empty disk, it founds another cluster.
+        if !self.lost.contains(&member)
+            && self.metas.entry(meta.applied).or_insert_with(|| meta.clone()) != meta
+        {
+            history.findings.push(Finding::StatesDiffer { applied: meta.applied });
+        }
     }
 
     /// Compares the hash of a state with those of other members at the same applied index.

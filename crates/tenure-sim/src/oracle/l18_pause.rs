@@ -42,8 +42,11 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
         let lost = pauses.iter().filter(|(from, to)| to - from > SHORT);
         let lost = covered(lost.map(|(from, to)| (from + COUNTED, *to)).collect(), send, end.at);
         let ran = end.at - send - lost;
-        // No renewal extends a lifetime.
-        let is_over = is_lifetime_over(history, &history.leases[life], end.at);
+        // No renewal extends a lifetime, and a lease ends with its ancestors.
+        let is_over = evidence
+            .lineage(*life)
+            .iter()
+            .any(|life| is_lifetime_over(history, &history.leases[life], end.at));
         let is_in_time = !is_over && op.send + WAY < send + shortest(left);
         if ran < shortest(left)
             || (is_in_time && could_read(&history.pauses(op.member, send.saturating_sub(SEC), end.at)))

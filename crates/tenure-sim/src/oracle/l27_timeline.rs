@@ -25,7 +25,7 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
                 late.insert(life(lease)) && !lease.terms.details().grace.is_zero()
             }
             (EventKind::Recovered, Some(lease)) => late.remove(&life(lease)) && lease.base > event.at,
-            (EventKind::LeaderChanged, _) => history.take_overs.len() > 1,
+            (EventKind::LeaderChanged, _) => history.proposers.len() > 1,
             (EventKind::QuorumLost, _) => !history.outages.is_empty(),
             _ => true,
         };

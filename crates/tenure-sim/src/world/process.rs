@@ -264,6 +264,7 @@ impl World {
                     let known = self.unhealthy_since.unwrap_or(h).saturating_sub(500 * MS);
                     let stamped_at = self.divergence.stamped_at.max(known);
                     self.journal.applied(h, id, checkpoint.meta.applied, stamped_at, &mut self.history);
+                    self.journal.meta(id, &checkpoint.meta, &mut self.history);
                     self.digest_now_and_then(id, checkpoint.meta.applied);
                     let member = self.member(id);
                     let interval = member.shape.checkpoint_interval;
