@@ -33,9 +33,9 @@ impl State {
         self.timeline.range(number.saturating_add(1)..)
     }
 
-    /// The number of the last event, or 0.
+    /// The number of the last event, or 0. The events of an unfinished entry do not count, because its writes are not visible yet.
     pub fn last_event(&self) -> u64 {
-        self.timeline.head.last
+        self.job.as_ref().map_or(self.timeline.head.last, |job| job.meta_before().timeline.last)
     }
 
     pub(crate) fn has_timeline(&self) -> bool {

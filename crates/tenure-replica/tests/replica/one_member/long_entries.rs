@@ -3,6 +3,7 @@
 use tenure_replica::effect::{Answer, WatchOutput};
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::{Consistency, Input, Pace, Read, WatchCreate, WatchInput};
+use tenure_replica::timeline::{Cursor, Filter, Kind, Scan};
 use tenure_replica::{Replica, Start};
 use tenure_state::command::{DeleteRange, LeaseTerms, NewLease, Op, Txn, Write};
 use tenure_state::ids::{LeaseId, Nanos};
@@ -145,6 +146,31 @@ fn no_lease_is_reported_as_gone_while_its_keys_are_visible() {
     member.run(Nanos::from_millis(100));
     assert!(matches!(member.answer(ticket), Some(Ok(Answer::TimeToLive(None)))));
     assert_eq!(member.revisions[&ticket], before.next());
+}
+
+#[test]
+fn the_timeline_reports_no_end_of_an_override_while_its_key_is_visible() {
+    let mut member = slow();
+    member.put("/config-overrides/shop/limit", 1).expect("the lease lives");
+    let event_count = |member: &mut Member| {
+        let scan = Scan { before: Cursor::END, ..Scan::default() };
+        let filter = Filter::of_kinds(Kind::all().collect()).into();
+        let (ticket, read) = (member.ticket(), Read::Timeline { scan, filter });
+        member.turn(vec![Input::Read { ticket, read, consistency: Consistency::Serializable }]);
+        let Some(Ok(Answer::Timeline(slice))) = member.answer(ticket) else { panic!("it does not wait") };
+        slice.events.len()
+    };
+    assert_eq!(event_count(&mut member), 1);
+
+    let ranges = [KeyRange::prefix("/config-overrides/".into()), keys()];
+    let success = ranges.map(|range| Op::DeleteRange(DeleteRange { range, prev: false })).into();
+    let deletion = member.ask(Write::txn(Txn { success, ..Txn::default() }));
+    turns(&mut member, 20);
+    assert_eq!(event_count(&mut member), 1);
+    assert!(member.answer(deletion).is_none(), "it is still being applied");
+
+    member.run(Nanos::from_millis(100));
+    assert_eq!(event_count(&mut member), 2);
 }
 
 #[test]
