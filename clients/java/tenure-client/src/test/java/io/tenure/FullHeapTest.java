@@ -15,6 +15,7 @@ import io.tenure.cache.Cache;
 import io.tenure.cache.CacheOptions;
 import io.tenure.internal.leases.RunningWork;
 import io.tenure.internal.locks.AnnotatedWork;
+import io.tenure.internal.runtime.Blocking;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Log;
@@ -83,6 +84,11 @@ class FullHeapTest extends ServerFixture {
         }
     }
 
+    @Test
+    void aQueuedCallAcquiresNothingAfterItsCallerRanOutOfMemory() throws Exception {
+        runInSmallHeap(LostCaller.class);
+    }
+
     private void runInSmallHeap(Class<?> main) throws Exception {
         ProcessBuilder command = Jvm.command(main, server.endpoint());
         command.command().add(1, "-Xmx24m");
@@ -149,6 +155,33 @@ class FullHeapTest extends ServerFixture {
             }
             Application.ballast = null;
             assertThatThrownBy(() -> resultOf(call)).isInstanceOf(TenureException.class);
+        }
+    }
+
+    /** The caller gets the error while the loop is busy, so the repair comes before its call starts. */
+    static final class LostCaller {
+        private static volatile boolean isBusy = true;
+
+        private LostCaller() {}
+
+        public static void main(String[] arguments) throws Exception {
+            Loop loop = new Loop();
+            // The first use of a class needs memory.
+            LockSupport.parkNanos(1);
+            Blocking.join(loop.submit(Futures::done));
+            loop.execute(() -> {
+                while (isBusy) {
+                    LockSupport.parkNanos(50 * Clock.MILLISECOND);
+                }
+            });
+            AtomicInteger held = new AtomicInteger();
+            CompletableFuture<Integer> call =
+                    loop.submit(cancelled -> CompletableFuture.completedFuture(held.incrementAndGet()), lock -> held.decrementAndGet());
+            Application.runInFullHeap(() -> Blocking.join(call));
+            assertThat(loop.isDamaged()).isTrue();
+            isBusy = false;
+            resultOf(loop.submit(Futures::done));
+            assertThat(held).hasValue(0);
         }
     }
 

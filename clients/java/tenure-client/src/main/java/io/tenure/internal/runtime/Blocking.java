@@ -39,12 +39,23 @@ public final class Blocking {
         try {
             return get(call);
         } catch (InterruptedException e) {
-            if (call.cancel(false)) {
+            if (cancel(call)) {
                 throw e;
             }
             // It is too late to undo the call.
             Thread.currentThread().interrupt();
             return join(call);
+        }
+    }
+
+    private static boolean cancel(CompletableFuture<?> call) {
+        try {
+            return call.cancel(false);
+        } catch (Error e) {
+            if (call instanceof Reply) {
+                ((Reply<?>) call).noteErrorOfCaller(e);
+            }
+            throw e;
         }
     }
 

@@ -103,12 +103,13 @@ public final class Loop implements Executor {
         }
         try {
             execute(() -> {
-                reply.hasStarted = true;
-                if (!reply.outcome.isDone()) {
+                if (reply.start()) {
                     Futures.when(Futures.start(() -> operation.apply(reply.cancelled)), reply::succeed, reply::fail);
                 }
             });
         } catch (Error e) {
+            // The task may be in the queue already.
+            reply.noteErrorOfCaller(e);
             replies.remove(reply);
             throw e;
         }

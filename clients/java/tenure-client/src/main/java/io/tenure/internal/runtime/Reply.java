@@ -13,14 +13,16 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
     final CompletableFuture<T> outcome = new CompletableFuture<>();
     final CompletableFuture<Void> cancelled = new CompletableFuture<>();
     volatile boolean isAwaited;
-    /** Whether the loop has begun the call. Only the loop uses this. */
-    boolean hasStarted;
 
     private final Loop loop;
     private final Set<Reply<?>> pending;
     private final Consumer<? super T> undo;
     /** Counts the direct stages that still wait for the result. It is null if the call does not end with them. */
     private volatile @Nullable AtomicInteger stageCount;
+    /** Whether the loop has begun the call. Only the loop uses this. */
+    private boolean hasStarted;
+    /** Whether the caller has got an error instead of what the call acquires. */
+    private volatile boolean isAbandoned;
 
     /** The reply removes itself from {@code pending} when the program can see its result. */
     @SuppressWarnings("ReferenceEquality")
@@ -38,6 +40,15 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
                 });
             }
         });
+    }
+
+    /** Returns whether the operation must run. No repair would give up what an abandoned call acquires after it. */
+    boolean start() {
+        hasStarted = true;
+        if (isAbandoned) {
+            abort();
+        }
+        return !outcome.isDone();
     }
 
     void succeed(T value) {
@@ -85,6 +96,7 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
     /** Call this if an error keeps the caller from getting the result. Nobody would release what the call has acquired. */
     void noteErrorOfCaller(Error error) {
         if (stageCount != null) {
+            isAbandoned = true;
             loop.noteError(error);
         }
     }
