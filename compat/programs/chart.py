@@ -92,6 +92,14 @@ def wait_for_refusal(kubelet: Kubelet, pod: str, message: str) -> None:
     wait_for(f"{pod} to exit", refused)
 
 
+def lose_volumes(plane: ControlPlane, *pods: str) -> None:
+    """Deletes these members' pods and volumes. kubectl's own wait can mistake a new pod for the old one (kubernetes/kubernetes#135562)."""
+    objects = " ".join(f"pvc/data-{pod} pod/{pod}" for pod in pods)
+    plane.sh(f"kubectl delete --wait=false {objects}")
+    times = f"kubectl get --ignore-not-found {objects} -o jsonpath={{..deletionTimestamp}}"
+    wait_for("the pods and volumes to go", lambda: not plane.sh(times))
+
+
 def evict(plane: ControlPlane, pod: str, query: str = "") -> bool:
     """Does what a node drain does. Returns whether the disruption budget allows it."""
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}

@@ -377,6 +377,14 @@ def test_a_wrong_domain_at_the_first_start_can_be_corrected(plane, kubelet, memb
     assert "changing the peer URLs" in plane.refusal(f"{UPGRADE} --set clusterDomain=wrong.invalid")
 
 
+def test_no_page_lets_kubectl_wait_for_the_deletion_of_a_member():
+    """The new pod has the same name, and kubectl can wait for its deletion too (kubernetes/kubernetes#135562)."""
+    lines = [line for page in PAGE.parent.glob("*.md") for line in page.read_text().splitlines()]
+    # The pods of agents get new names.
+    deletions = [line for line in lines if re.match(r"kubectl delete .*\bpod\b", line) and "tenure-agent" not in line]
+    assert deletions and [line for line in deletions if "--wait=false" not in line] == []
+
+
 def test_an_extra_volume_provides_a_key_for_tokens(plane, kubelet):
     plane.sh("openssl genrsa -out key 2048; kubectl create secret generic jwt --from-file key")
     plane.sh("kubectl create secret generic root --from-literal username=root --from-literal password=secret")

@@ -19,6 +19,7 @@ from chart import (
     curl,
     install,
     keys,
+    lose_volumes,
     prepare,
     reissue,
     tenure,
@@ -58,7 +59,7 @@ def test_backups_are_pruned_and_restore_a_cluster_that_lost_two_volumes(plane, k
     assert (newest.stat().st_uid, newest.stat().st_mode & 0o777) == (10001, 0o600)
 
     # Without the ConfigMap of the chart, these two would form a new, empty cluster.
-    plane.sh("kubectl delete pvc/data-tenure-1 pvc/data-tenure-2 pod/tenure-1 pod/tenure-2")
+    lose_volumes(plane, "tenure-1", "tenure-2")
     for name in MEMBERS[1:]:
         wait_for(f"a new pod {name}", lambda: not kubelet.pod(name).deleted.is_set())
         wait_for_refusal(kubelet, name, "--initial-cluster-state=existing|was started before")
@@ -146,7 +147,7 @@ def test_one_surviving_member_restores_the_cluster_with_its_passwords(plane, kub
     lease = plane.sh("kubectl exec tenure-0 -- tenure lease grant 1h -o name").strip()
     own = "--endpoints $(kubectl exec tenure-0 -- printenv TENURE_ADVERTISE_CLIENT_URLS)"
     tenure(plane, f"put shop/before x --lease {lease} {own}")
-    plane.sh("kubectl delete pvc/data-tenure-1 pvc/data-tenure-2 pod/tenure-1 pod/tenure-2")
+    lose_volumes(plane, "tenure-1", "tenure-2")
 
     stop, _, restore, start = blocks("Restore a backup", RECOVERY)
     plane.sh(stop + "".join(blocks("Recover from one member", RECOVERY)))
@@ -187,6 +188,6 @@ def test_one_member_with_passwords_starts_from_a_backup_and_survives_a_reinstall
     for pod, port in ("tenure-0", 2379), ("tenure-0", 2381), (agent_name, 8500), (agent_name, 8600):
         plane.sh(f"kubectl exec {pod} -- bash -c ': < /dev/tcp/::1/{port}'")
 
-    plane.sh("kubectl delete pvc/data-tenure-0 pod/tenure-0")
+    lose_volumes(plane, "tenure-0")
     wait_for("a new pod", lambda: not kubelet.pod("tenure-0").deleted.is_set())
     wait_for_refusal(kubelet, "tenure-0", "its data is missing")
