@@ -14,7 +14,7 @@ import subprocess
 import pytest
 import yaml
 
-from chart import CHART, MEMBERS, PAGE, SMALL_FILES, UPGRADE, blocks, full_values, keys, prepare, tenure, voters, write_values
+from chart import CHART, MEMBERS, PAGE, RECOVERY, SMALL_FILES, UPGRADE, blocks, full_values, keys, prepare, tenure, voters, write_values
 from processes import run
 from waiting import wait_for
 
@@ -383,6 +383,23 @@ def test_no_page_lets_kubectl_wait_for_the_deletion_of_a_member():
     # The pods of agents get new names.
     deletions = [line for line in lines if re.match(r"kubectl delete .*\bpod\b", line) and "tenure-agent" not in line]
     assert deletions and [line for line in deletions if "--wait=false" not in line] == []
+
+
+@pytest.mark.parametrize(
+    ("page", "heading", "next_step"), [(PAGE, "If the installation fails", "rollout status"), (RECOVERY, "Replace a member", "member add")]
+)
+def test_a_repair_waits_for_the_old_pod_even_if_kubectl_fails_once(tmp_path, page, heading, next_step):
+    stand_ins = f"""
+        cd {tmp_path}; touch calls; helm() {{ :; }}; sleep() {{ :; }}
+        kubectl() {{
+            echo "$*" >>calls
+            [ "$1" = get ] || return 0
+            case $(grep -c ^get calls) in 1) return 1 ;; 2) echo deletionTimestamp ;; esac
+        }}
+    """
+    run("bash", "-euo", "pipefail", "-c", stand_ins + blocks(heading, page)[0])
+    before, _ = (tmp_path / "calls").read_text().split(next_step)
+    assert len(re.findall("^get ", before, re.M)) == 3
 
 
 def test_an_extra_volume_provides_a_key_for_tokens(plane, kubelet):
