@@ -50,7 +50,7 @@ fetch_lint() {
 	scripts/console.sh install
 }
 
-# Tests .ci/run itself.
+# Tests .ci/run itself, and how it installs Python packages.
 stage_runner() { .ci/test.sh; }
 
 stage_build() { build; }

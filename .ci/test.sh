@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests .ci/run with fake stages. Each test has its own repository.
+# Tests .ci/run with fake stages, and the installation of its tools. Each test has its own repository.
 set -euo pipefail
 
 test_a_release_records_its_results() {
@@ -74,6 +74,29 @@ test_unknown_names_are_refused() {
 	expect 2 'no such stage' release deep
 	expect 2 'no such search' search first
 	expect 2 'no such commit' release status nothing
+}
+
+test_a_new_release_does_not_replace_a_pinned_python_package() {
+	local bin
+	{
+		wheel app 1 'Requires-Dist: library[client]'
+		wheel library 1 'Provides-Extra: client'
+	} >requirements.txt
+	wheel library 2 'Provides-Extra: client' >/dev/null
+	bin="$(PIP_NO_INDEX=1 PIP_FIND_LINKS=. TENURE_COMPAT_CACHE=../cache "$sources/../scripts/install.sh" pip requirements.txt 2>../output)" ||
+		fail "the installation failed"
+	[ "$("$bin/pip" freeze | xargs)" = "app==1 library==1" ] || fail "it installed other versions"
+}
+
+# wheel NAME VERSION METADATA_LINE: builds an empty Python package, and prints its line for requirements.txt.
+wheel() {
+	local info="$1-$2.dist-info" file="$1-$2-py3-none-any.whl"
+	mkdir "$info"
+	printf '%s\n' 'Metadata-Version: 2.1' "Name: $1" "Version: $2" "$3" >"$info/METADATA"
+	printf '%s\n' 'Wheel-Version: 1.0' 'Root-Is-Purelib: true' >"$info/WHEEL"
+	touch "$info/RECORD"
+	python3 -m zipfile --create "$file" "$info"
+	echo "$1==$2 --hash=sha256:$(sha256sum <"$file" | cut -d' ' -f1)"
 }
 
 # expect EXIT_CODE PATTERN ARGUMENT…: runs .ci/run, and checks its exit code and its output.

@@ -58,7 +58,9 @@ from_pip() {
 	[ ! -e "$bin/../complete" ] || return 0
 	echo "installing the packages of $1"
 	python3 -m venv --clear "$(dirname "$bin")"
-	"$bin/pip" install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r "$1"
+	# The file names all dependencies. For one with extras, pip's resolver could choose a newer release, and then fail for lack of its hash.
+	"$bin/pip" install --quiet --disable-pip-version-check --no-deps --require-hashes --only-binary :all: -r "$1"
+	"$bin/pip" check --disable-pip-version-check
 	touch "$bin/../complete"
 }
 

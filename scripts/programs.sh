@@ -43,7 +43,7 @@ provide_patroni() {
 	local bin
 	bin="$(umask 022 && TENURE_COMPAT_CACHE="$scratch" "$install" conda postgresql=18.6 python=3.12.12 pip=25.3 setuptools=80.9.0)"
 	# python-etcd has no wheel. With build isolation, pip would build it with the latest setuptools.
-	(umask 022 && "$bin/pip" install --quiet --root-user-action ignore --require-hashes --no-build-isolation -r "$tests/patroni.txt")
+	(umask 022 && "$bin/pip" install --quiet --root-user-action ignore --no-deps --require-hashes --no-build-isolation -r "$tests/patroni.txt")
 	PATH="$PATH:$bin"
 }
 
