@@ -36,6 +36,8 @@ pub(crate) struct DiskLag {
     current: Nanos,
     /// The lag of the last write. It still counts, so that a slow disk does not seem to recover with each fsync.
     previous: Nanos,
+    /// How long the others needed for the latest batch that they committed without this disk.
+    others_took: Nanos,
     /// How long the disk has had work without completing any.
     disk_waiting: Nanos,
     logged: Lag,
@@ -57,6 +59,7 @@ impl DiskLag {
             pending: VecDeque::new(),
             current: Nanos::ZERO,
             previous: Nanos::ZERO,
+            others_took: Nanos::ZERO,
             disk_waiting: Nanos::ZERO,
             logged: Lag::None,
         }
@@ -71,6 +74,12 @@ impl DiskLag {
         } else {
             Lag::None
         }
+    }
+
+    /// Whether the disk has completed nothing during a lag of an election timeout, while the others are fast enough to elect a leader.
+    pub(crate) fn is_only_slow_disk(&self) -> bool {
+        self.current.min(self.disk_waiting) >= self.election_timeout
+            && self.others_took < self.election_timeout
     }
 
     /// The disk was given a batch to write.
@@ -101,8 +110,8 @@ impl DiskLag {
         {
             let lag = now.saturating_sub(since);
             // If all disks are slow, another member would be no better. An older batch may have waited for a quorum instead.
-            let others_took = overtaken_at.saturating_sub(newest.given_at);
-            self.current = if lag > others_took.saturating_mul(2) { lag } else { Nanos::ZERO };
+            self.others_took = overtaken_at.saturating_sub(newest.given_at);
+            self.current = if lag > self.others_took.saturating_mul(2) { lag } else { Nanos::ZERO };
         }
         self.log_change();
     }

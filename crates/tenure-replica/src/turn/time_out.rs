@@ -108,7 +108,10 @@ impl Replica {
         let (_, last) = self.consensus.last();
         let applied = self.state.applied();
         self.stalls.applied(applied, self.consensus.committed(), self.role.is_leader.then_some(last), now);
-        let stall = self.stalls_at().filter(|at| *at <= now).map(|_| {
+        // A disk that is always slow gets more time. But the whole cluster would wait for a leader's disk, although others are faster.
+        let is_stalled = self.stalls_at().is_some_and(|at| at <= now)
+            || (self.role.is_leader && self.disk_lag.is_only_slow_disk());
+        let stall = is_stalled.then(|| {
             // Responses to heartbeats do not wait for the disk.
             let waits_for_disks = if self.role.is_leader {
                 self.liveness.reaches_quorum(now, &self.consensus)

@@ -69,6 +69,33 @@ fn writes_and_reads_succeed_whichever_disks_are_slow() {
 }
 
 #[test]
+fn a_leader_whose_disk_has_long_been_slow_is_replaced_only_by_members_that_can_hold_an_election() {
+    for (own, others, is_replaced) in
+        [(1500, 1, true), (6000, 1, true), (6000, 600, true), (1500, 900, false), (6000, 1200, false)]
+    {
+        let (mut cluster, ids) = started(3);
+        let term = cluster.status(ids[0]).term;
+        slow_down(&mut cluster, &ids, ms(own));
+        assert!(cluster.put(ids[0], "k", 0).is_ok());
+        slow_down(&mut cluster, &ids[1..], ms(others));
+        let mut asked = Vec::new();
+        for _ in 0..40 {
+            asked.push(cluster.ask(ids[1], write(put("k", 0))));
+            cluster.run(ms(700));
+        }
+        cluster.run(ms(7000));
+        let case = format!("fsyncs of {own} and {others} ms");
+        assert_eq!(cluster.leader() != ids[0], is_replaced, "{case}");
+        assert_eq!(cluster.status(ids[1]).term, term + u64::from(is_replaced), "{case}");
+        // The first writes may wait for an fsync that began while all disks were slow.
+        assert!(
+            asked[10..].iter().all(|ticket| answered(&cluster, ids[1], *ticket) == Some(Ok(()))),
+            "{case}"
+        );
+    }
+}
+
+#[test]
 fn members_with_slow_disks_replace_a_leader_that_was_killed() {
     for fsync in [100, 150, 250, 400] {
         let (mut cluster, ids) = started(3);
