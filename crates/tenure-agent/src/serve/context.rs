@@ -103,7 +103,7 @@ impl Context {
     ) -> Result<Context, StartError> {
         let services = Services::new(client.clone()).supervise_checks(settings.supervisor.clone());
         let local = Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?);
-        let catalog = Arc::new(Catalog::new(services.clone()));
+        let catalog = Arc::new(Catalog::new(services.clone(), Arc::clone(&local)));
         let status_client = client.with_request_timeout(STATUS_TIME_MAX);
         let member_connections = Arc::default();
         let checker = Checker::new(

@@ -20,7 +20,7 @@ use super::{
     copies::catalog::Scope,
     local::{OwnInstance, split_id},
 };
-use crate::services::{Change, Instance};
+use crate::services::Instance;
 
 /// The cluster gets this time to show a failure. Responses wait for the copy, and should mean that the cluster has the change.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -78,13 +78,7 @@ async fn keep_pinning(agent: &Context, phases: watch::Sender<Phase>) {
         if has_own_changes || has_list_changes || phase != before || !failures.is_empty() {
             failures = update(agent, phase, &failures).await;
         }
-        // A pin must change before the cluster lists the same change. Otherwise, this agent would keep a local index.
-        let is_urgent = matches!(phase, Phase::CatchingUp { .. });
-        tokio::select! {
-            () = sleep(PAUSE) => {}
-            _ = changes.changed(), if is_urgent => changes.mark_changed(),
-            _ = node_changes.changed(), if is_urgent => node_changes.mark_changed(),
-        }
+        sleep(PAUSE).await;
     }
 }
 
@@ -112,7 +106,7 @@ async fn update(agent: &Context, phase: Phase, earlier: &BTreeSet<OwnInstance>) 
     names.extend(failures.intersection(earlier).map(|name| (name.clone(), true)));
     for (name, is_pinned) in names {
         if is_pinned {
-            pin(agent, &name);
+            agent.catalog.list().pin(&name, &agent.local);
         } else {
             agent.catalog.list().unpin(&name);
         }
@@ -128,20 +122,7 @@ pub(super) async fn pin_all(agent: &Context) {
     let mut names = BTreeSet::from_iter(agent.local.all_own());
     names.extend(agent.catalog.list().instances().filter(is_of_node).map(OwnInstance::of));
     for name in names {
-        pin(agent, &name);
+        agent.catalog.list().pin(&name, &agent.local);
         consume_budget().await;
-    }
-}
-
-fn pin(agent: &Context, name: &OwnInstance) {
-    let Some(fingerprint) = agent.local.fingerprint(name) else { return agent.catalog.list().unpin(name) };
-    if agent.catalog.list().fingerprint(name) == Some(fingerprint) {
-        return;
-    }
-    let own = agent.local.as_listed(name);
-    let mut list = agent.catalog.list();
-    let removal = || Some(Change::removal(list.instance(&name.service, &name.id)?.instance.clone()));
-    if let Some(own) = own.or_else(removal) {
-        list.pin(own, fingerprint);
     }
 }

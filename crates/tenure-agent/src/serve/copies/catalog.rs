@@ -31,6 +31,7 @@ use super::{history::History, index::SavedIndexes};
 use crate::{
     serve::{
         instance::CheckedInstance,
+        local::Local,
         problem::{Problem, Result},
     },
     services::{Change, Follower, Instance, Services, check_name},
@@ -55,6 +56,7 @@ pub(in crate::serve) const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(in crate::serve) struct Catalog {
     services: Services,
+    local: Arc<Local>,
     list: Mutex<List>,
     all: watch::Sender<SyncStatus>,
     singles: Mutex<HashMap<String, Single>>,
@@ -81,9 +83,10 @@ pub(in crate::serve) struct Subscription {
 }
 
 impl Catalog {
-    pub(in crate::serve) fn new(services: Services) -> Catalog {
+    pub(in crate::serve) fn new(services: Services, local: Arc<Local>) -> Catalog {
         Catalog {
             services,
+            local,
             list: Mutex::new(List::new()),
             all: watch::Sender::new(None),
             singles: Mutex::default(),
@@ -220,7 +223,7 @@ impl Catalog {
     /// Removes what the saved copy has added for a service, or for all.
     pub(in crate::serve) fn forget_saved(&self, service: Option<&str>) {
         for name in self.take_saved(service) {
-            self.list().clear(name.as_deref());
+            self.list().clear(name.as_deref(), &self.local);
         }
     }
 
@@ -350,7 +353,7 @@ impl Catalog {
         let first = follower.changes().await;
         let mut history = History::start(&self.services.client, &follower);
         history.look_up(follower.take_causes()).await;
-        self.list().replace(service, first, history.explain(&follower));
+        self.list().replace(service, first, history.explain(&follower), &self.local);
         self.list().note_first_read();
         self.take_saved(service);
         let has_preview = self.list().has_preview();
@@ -376,7 +379,7 @@ impl Catalog {
                     () = keep_receiving, if has_preview => {}
                 }
                 let mut list = self.list();
-                list.update(batch, history.explain(&follower));
+                list.update(batch, history.explain(&follower), &self.local);
                 list.trim_preview(service, &next_batch);
             }
         };
@@ -384,7 +387,7 @@ impl Catalog {
             never = update => never,
             problem = self.until_forbidden(service, sync_status) => problem,
         };
-        self.list().clear(service);
+        self.list().clear(service, &self.local);
         problem
     }
 

@@ -189,6 +189,31 @@ fn a_failure_during_an_outage_raises_the_index_and_the_agents_agree_afterwards()
     });
 }
 
+/// The agent can already write, but has not noticed that the outage is over.
+#[test]
+fn the_agents_agree_about_a_change_at_the_end_of_an_outage() {
+    simulate(async || {
+        let (cluster, a, b) = start().await;
+        register(&a, with_ttl("1")).await;
+        let changes = [
+            "check/fail/service:1",
+            "check/pass/service:1",
+            "check/warn/service:1?note=slow",
+            "maintenance?enable=true",
+            "maintenance?enable=false",
+        ];
+        for (step, change) in (0..20).zip(changes.into_iter().cycle()) {
+            cluster.partition("a");
+            sleep(6 * SECOND).await;
+            cluster.heal("a");
+            sleep(step * SECOND / 50).await;
+            a.put(&format!("/v1/agent/{change}"), json!({})).await.ok();
+            sleep(5 * SECOND).await;
+            assert_eq!(indexes(&a).await, indexes(&b).await, "step {step}: {change}");
+        }
+    });
+}
+
 #[test]
 fn a_change_of_a_node_wakes_only_the_services_on_it() {
     simulate(async || {

@@ -22,7 +22,7 @@ use crate::{
             index::{self, Indexes, Positions, SavedIndexes, Scope, Source},
         },
         instance::CheckedInstance,
-        local::{OwnInstance, split_id},
+        local::{Local, OwnInstance, split_id},
     },
     services::{Change, Instance, State},
 };
@@ -157,7 +157,7 @@ impl List {
     }
 
     /// Applies changes from the cluster.
-    pub(super) fn update(&mut self, changes: Vec<Change>, explanation: Explanation) {
+    pub(super) fn update(&mut self, changes: Vec<Change>, explanation: Explanation, local: &Local) {
         let Explanation { positions, is_first, lacks_timeline } = explanation;
         // Without a timeline, the shared index stands for the time before these became late.
         let late =
@@ -165,7 +165,10 @@ impl List {
         let late: BTreeSet<_> =
             late.flat_map(|one| [Scope::service(&one.instance.service), Scope::Everything]).collect();
         self.indexes.start_batch();
-        changes.into_iter().for_each(|change| self.apply(change));
+        for change in changes {
+            self.refresh_pin(&change.instance, local);
+            self.apply(change);
+        }
         for scope in self.indexes.end_batch().into_iter().filter(|_| !is_first) {
             self.indexes.note_change(scope);
         }
@@ -252,19 +255,25 @@ impl List {
     }
 
     /// Removes the instances of a service, or of all.
-    pub(super) fn clear(&mut self, service: Option<&str>) {
-        self.replace(service, Vec::new(), Explanation::default());
+    pub(super) fn clear(&mut self, service: Option<&str>, local: &Local) {
+        self.replace(service, Vec::new(), Explanation::default(), local);
     }
 
     /// Replaces the instances of a service, or of all. Those that stay the same wake no query.
-    pub(super) fn replace(&mut self, service: Option<&str>, mut all: Vec<Change>, explanation: Explanation) {
+    pub(super) fn replace(
+        &mut self,
+        service: Option<&str>,
+        mut all: Vec<Change>,
+        explanation: Explanation,
+        local: &Local,
+    ) {
         let kept = BTreeSet::from_iter(all.iter().map(|one| (&one.instance.service, &one.instance.id)));
         let is_gone = |one: &&Instance| {
             service.is_none_or(|name| one.service == name) && !kept.contains(&(&one.service, &one.id))
         };
         let gone = Vec::from_iter(self.instances().chain(self.hidden_instances()).filter(is_gone).cloned());
         all.extend(gone.into_iter().rev().map(Change::removal));
-        self.update(all, explanation);
+        self.update(all, explanation, local);
         self.trim_preview(service, &[]);
     }
 

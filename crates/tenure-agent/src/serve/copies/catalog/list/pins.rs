@@ -3,7 +3,7 @@
 
 use super::List;
 use crate::{
-    serve::local::OwnInstance,
+    serve::local::{Local, OwnInstance},
     services::{Change, Health, Instance, Record, Revisions, State, unpack_checks},
 };
 
@@ -15,13 +15,27 @@ pub(super) struct Pin {
 }
 
 impl List {
-    /// Shows `own`, which can be a removal, until it is unpinned.
-    pub(in crate::serve) fn pin(&mut self, mut own: Change, fingerprint: u64) {
+    /// Shows the instance as the agent has it now, until it is unpinned. If the agent lacks it, so does the list.
+    pub(in crate::serve) fn pin(&mut self, name: &OwnInstance, local: &Local) {
+        let Some(fingerprint) = local.fingerprint(name) else { return self.unpin(name) };
+        if self.pins.get(name).is_some_and(|pin| pin.fingerprint == fingerprint) {
+            return;
+        }
+        let removal = || Some(Change::removal(self.instance(&name.service, &name.id)?.instance.clone()));
+        let Some(mut own) = local.as_listed(name).or_else(removal) else { return };
         let shown = self.shown(&own.instance);
         own.instance.maintenance.clone_from(&shown.instance.maintenance);
         own.revisions = shown.revisions;
         let hidden = self.pins.remove(&OwnInstance::of(&own.instance)).and_then(|pin| pin.hidden);
         self.overlay(own, hidden.map_or(shown, |hidden| *hidden), fingerprint);
+    }
+
+    /// Call it before a change from the cluster is applied. An outdated pin would hide that change now, and show it later with a local index.
+    pub(super) fn refresh_pin(&mut self, instance: &Instance, local: &Local) {
+        let name = OwnInstance::of(instance);
+        if self.pins.contains_key(&name) {
+            self.pin(&name, local);
+        }
     }
 
     /// Keeps an instance out of the list that it does not have yet.
@@ -37,10 +51,6 @@ impl List {
 
     pub(in crate::serve) fn pinned(&self) -> impl Iterator<Item = &OwnInstance> {
         self.pins.keys()
-    }
-
-    pub(in crate::serve) fn fingerprint(&self, name: &OwnInstance) -> Option<u64> {
-        self.pins.get(name).map(|pin| pin.fingerprint)
     }
 
     /// Whether the cluster lists the instance with passing checks.
