@@ -263,6 +263,22 @@ fn streams_and_connections_are_limited_until_others_end() {
     });
 }
 
+/// Otherwise, a run would not follow from its seed. There are enough attempts to use each ephemeral port.
+#[test]
+fn the_port_of_a_killed_agent_refuses_each_connection_at_once() {
+    simulate(async || {
+        let (cluster, _agent, address) = start(|_| {}).await;
+        let _ads = Ads::connect(address).await;
+        sleep(SECOND).await;
+        cluster.kill("a");
+        sleep(SECOND).await;
+        for _ in 0..60_000 {
+            let started = Instant::now();
+            assert!(socket(address).await.is_none() && started.elapsed() < SECOND / 1000);
+        }
+    });
+}
+
 #[test]
 fn a_client_has_ten_seconds_for_each_step_until_its_first_request() {
     simulate(async || {

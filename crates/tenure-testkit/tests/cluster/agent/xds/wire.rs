@@ -1,6 +1,7 @@
 //! gRPC calls to the xDS port that send and read only what the test tells them to.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::{Buf, Bytes, BytesMut};
 use h2::client::SendRequest;
@@ -10,7 +11,7 @@ use prost::Message;
 use tenure_xds::proto::{DiscoveryRequest, DiscoveryResponse};
 use tenure_xds::{ADS_PATH, Kind};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::{JoinHandle, spawn_local};
 use tonic::Status;
 
@@ -27,8 +28,13 @@ pub(super) struct Responses {
     received: BytesMut,
 }
 
+/// Each socket has its own address. If it had that of a connection in `TIME_WAIT`, the kernel would repeat its SYN in real time.
 pub(super) async fn socket(address: SocketAddr) -> Option<TcpStream> {
-    let socket = TcpStream::connect(address).await.ok()?;
+    static NEXT_IP: AtomicU32 = AtomicU32::new(Ipv4Addr::new(127, 128, 0, 1).to_bits());
+    let ip = Ipv4Addr::from_bits(NEXT_IP.fetch_add(1, Ordering::Relaxed));
+    let socket = TcpSocket::new_v4().expect("there are free descriptors");
+    socket.bind((ip, 0).into()).expect("it is a loopback address");
+    let socket = socket.connect(address).await.ok()?;
     // The kernel would wait in real time.
     socket.set_nodelay(true).ok().map(|()| socket)
 }
