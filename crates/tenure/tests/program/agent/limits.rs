@@ -31,11 +31,12 @@ fn waits_leave_connections_for_other_requests() {
     wait_for("all queries are blocked", || agent.get("/metrics").text().contains("waiting_requests 20"));
     agent.get(&path).fails(429, "20 requests wait");
 
-    let idle: Vec<_> = (0..10).map(|_| TcpStream::connect(&agent.address).expect("it listens")).collect();
     wait_for("a connection is refused", || {
+        // If an earlier connection still counts, it frees its place after these were refused. So each attempt has new ones.
+        let _idle = Vec::from_iter((0..10).map(|_| TcpStream::connect(&agent.address).expect("it listens")));
         agent.get("/livez").text().contains("raise its --max-connections")
     });
-    drop((idle, blocked));
+    drop(blocked);
     wait_for("closed connections no longer count", || {
         agent.get("/metrics").text().contains("waiting_requests 0")
     });
