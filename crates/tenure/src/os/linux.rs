@@ -31,6 +31,9 @@ use tokio::process::Command;
 
 use super::Process;
 
+/// Whether a process can listen on a port that another has bound with `SO_REUSEADDR`.
+pub const CAN_RESERVE_PORTS: bool = true;
+
 /// The time since the machine has started, including the time in which it was suspended.
 pub fn uptime() -> Duration {
     clock_gettime(ClockId::Boottime).try_into().expect("this clock starts at zero")

@@ -24,6 +24,8 @@ use tokio::process::Command;
 
 use super::Process;
 
+pub const CAN_RESERVE_PORTS: bool = false;
+
 /// On macOS, this clock includes the time in which the machine was suspended.
 pub fn uptime() -> Duration {
     clock_gettime(ClockId::Monotonic).try_into().expect("this clock starts at zero")

@@ -38,7 +38,8 @@ pub fn run(dev: &Dev, config: &Config) -> Result<()> {
             bail!("the member {name} is still running; stop it with `kill {}`", process.id);
         }
     }
-    let ports = ports::choose(dev.port.unwrap_or(super::DEFAULT_PORT), dev.member_count, &dir.peer_ports)?;
+    let (ports, _reservation) =
+        ports::choose(dev.port.unwrap_or(super::DEFAULT_PORT), dev.member_count, &dir.peer_ports)?;
     dir.keep_peer_ports(ports.iter().map(|ports| ports.peer))?;
     let members = names.into_iter().zip(ports).map(|(name, ports)| Member::new(&dir.path, name, ports));
     let mut cluster = Cluster(members.collect());

@@ -1,8 +1,11 @@
-//! Chooses the ports of the members of `tenure dev --members`.
+//! Chooses and reserves the ports of the members of `tenure dev --members`.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::{collections::BTreeMap, io, net::Ipv4Addr};
 
 use anyhow::{Context, Result};
+use tokio::net::TcpSocket;
+
+use crate::os;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {
@@ -10,17 +13,29 @@ pub struct Ports {
     pub peer: u16,
 }
 
+/// Sockets that are bound, but do not listen. The system gives their ports to no other program while a member starts or is down.
+#[derive(Debug, Default)]
+pub struct Reservation(BTreeMap<u16, TcpSocket>);
+
+impl Reservation {
+    fn add(&mut self, port: u16) -> io::Result<u16> {
+        if self.0.contains_key(&port) {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+        let port = socket.local_addr()?.port();
+        self.0.insert(port, socket);
+        Ok(port)
+    }
+}
+
 /// The first member's clients use the port `first`. All other ports are the next free ones, except for the peer ports that an existing
 /// cluster has `kept`. If `first` is 0, the system chooses.
-pub fn choose(first: u16, member_count: usize, kept: &[u16]) -> Result<Vec<Ports>> {
-    // Each port stays bound until all are chosen.
-    let mut listeners = Vec::new();
-    let mut bind = |port: u16| -> std::io::Result<u16> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-        let port = listener.local_addr()?.port();
-        listeners.push(listener);
-        Ok(port)
-    };
+pub fn choose(first: u16, member_count: usize, kept: &[u16]) -> Result<(Vec<Ports>, Reservation)> {
+    let mut reservation = Reservation::default();
+    let mut bind = |port| reservation.add(port);
     for &port in kept {
         bind(port).with_context(|| {
             format!(
@@ -39,12 +54,13 @@ pub fn choose(first: u16, member_count: usize, kept: &[u16]) -> Result<Vec<Ports
         let client = if index == 0 { first_client } else { free()? };
         Ok(Ports { client, peer: kept.get(index).map_or_else(&mut free, |port: &u16| Ok(*port))? })
     };
-    (0..member_count).map(member).collect()
+    let ports = (0..member_count).map(member).collect::<Result<_>>()?;
+    Ok((ports, if os::CAN_RESERVE_PORTS { reservation } else { Reservation::default() }))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::{collections::BTreeSet, net::TcpListener};
 
     use super::*;
 
@@ -55,8 +71,9 @@ mod tests {
             (65_000..65_400).step_by(20).find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok());
         let taken = taken.expect("a free port");
         let taken = taken.local_addr().unwrap().port();
-        let flat =
-            |ports: Vec<Ports>| ports.iter().flat_map(|ports| [ports.client, ports.peer]).collect::<Vec<_>>();
+        let flat = |(ports, _): (Vec<Ports>, Reservation)| {
+            ports.iter().flat_map(|ports| [ports.client, ports.peer]).collect::<Vec<_>>()
+        };
         assert_eq!(flat(choose(taken - 2, 2, &[]).unwrap()), [taken - 2, taken - 1, taken + 1, taken + 2]);
         assert_eq!(
             flat(choose(taken + 1, 2, &[taken + 3, taken + 2]).unwrap()),
@@ -69,5 +86,15 @@ mod tests {
         assert!(
             choose(0, 2, &[taken, 0]).unwrap_err().to_string().contains("the cluster in this --data-dir")
         );
+    }
+
+    #[test]
+    fn a_port_stays_reserved_while_its_member_is_down() {
+        let (ports, _reservation) = choose(0, 1, &[]).unwrap();
+        for port in [ports[0].client, ports[0].peer] {
+            let address = std::net::SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+            drop(TcpListener::bind(address).expect("a member can listen"));
+            assert!(TcpSocket::new_v4().unwrap().bind(address).is_err() || !os::CAN_RESERVE_PORTS);
+        }
     }
 }
