@@ -138,6 +138,9 @@ class FullHeapTest extends ServerFixture {
 
     /** The loop has no timers, so only the thread of the task notices the full heap. */
     static final class GreedyTask {
+        private static volatile boolean isWaiting;
+        private static volatile boolean isFull;
+
         private GreedyTask() {}
 
         public static void main(String[] arguments) throws Exception {
@@ -146,11 +149,16 @@ class FullHeapTest extends ServerFixture {
             LockSupport.parkNanos(1);
             CompletableFuture.completedFuture("").join();
             CompletableFuture<Object> call = loop.submit(() -> loop.offload(() -> {
+                while (!isWaiting) {
+                    LockSupport.parkNanos(50 * Clock.MILLISECOND);
+                }
                 Application.takeAllMemory();
+                isFull = true;
                 return new byte[1 << 20];
             }));
-            // Other ways to wait need memory.
-            while (!loop.isDamaged() && !call.isDone()) {
+            isWaiting = true;
+            // Other ways to wait need memory. If a slow loop notices the full heap first, the task would fill it again.
+            while (!isFull || (!loop.isDamaged() && !call.isDone())) {
                 LockSupport.parkNanos(50 * Clock.MILLISECOND);
             }
             Application.ballast = null;
