@@ -195,7 +195,7 @@ fn serve(config: &Config, dev: Option<&Dev>) -> Result<()> {
         }
     });
     notify::stopping();
-    runtime.block_on(clients.stop());
+    runtime.block_on(clients.stop(halted.is_ok()));
     let (stopped, mut all_stopped) = oneshot::channel();
     std::thread::spawn(move || {
         server.stop();

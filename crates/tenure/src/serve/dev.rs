@@ -89,8 +89,8 @@ To use it again, you need the same number of members and the same peer ports. Me
 that you restarted keep running, and temporary data remains.
 ";
 
-/// The cluster may have no quorum when `dev` stops.
-const LEAVE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Members may hang when `dev` stops.
+const LEAVE_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The flags that only `dev` has, each with its help and whether it takes a value.
 pub const FLAGS: [(&str, &str, bool); 9] = [
@@ -134,12 +134,12 @@ pub struct Clients {
 
 impl Clients {
     /// Call this before the server stops. Otherwise, they would keep connections to it open, and complain about its end.
-    pub async fn stop(self) {
+    pub async fn stop(self, has_quorum: bool) {
         if let Some(demo) = self.demo {
             demo.stop();
         }
         if let Some((agent, _dir)) = self.agent {
-            if self.leaves {
+            if self.leaves && has_quorum {
                 let _ = tokio::time::timeout(LEAVE_WAIT_MAX, agent.leave()).await;
             }
             agent.stop().await;

@@ -4,6 +4,8 @@ use std::{
     fs,
     net::{TcpListener, TcpStream},
     path::{Path, PathBuf},
+    thread,
+    time::Duration,
 };
 
 use tempfile::TempDir;
@@ -320,6 +322,26 @@ fn with_like_consul_a_restart_need_not_wait_for_the_name_of_the_node() {
         Request::new(agent, "PUT", "/v1/session/create").body("{}").send().ok();
         dev.stop();
     }
+}
+
+#[test]
+fn with_like_consul_the_agent_leaves_although_the_cluster_is_slow() {
+    let data = tempfile::tempdir().expect("a directory");
+    let flags = ["--like-consul", "--members=2", &format!("--data-dir={}/data", data.path().display())];
+    let start = || {
+        let dev = Dev::start(&flags);
+        let agent = dev.between("The agent listens on http://", ",");
+        Request::new(agent, "PUT", "/v1/session/create").body("{}").send().ok();
+        dev
+    };
+    let mut dev = start();
+    let members = dev.members();
+    members.iter().for_each(|member| send_signal(member.id, Signal::STOP));
+    dev.process.signal(Signal::TERM);
+    thread::sleep(Duration::from_millis(2500));
+    members.iter().for_each(|member| send_signal(member.id, Signal::CONT));
+    assert_eq!(dev.process.wait().code(), Some(0));
+    start().stop();
 }
 
 #[test]

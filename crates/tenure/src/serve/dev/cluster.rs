@@ -53,7 +53,8 @@ pub fn run(dev: &Dev, config: &Config) -> Result<()> {
         };
         notify::stopping();
         let orderly = async {
-            clients.stop().await;
+            cluster.refresh();
+            clients.stop(cluster.has_quorum()).await;
             cluster.stop(Signal::TERM).await;
         };
         tokio::select! {
@@ -93,11 +94,8 @@ impl Cluster {
         loop {
             sleep(SHORT_PAUSE).await;
             self.report_changes();
+            ensure!(self.has_quorum(), "the cluster cannot start, because too many members have exited");
             let urls: Vec<_> = self.running().map(Member::client_url).collect();
-            ensure!(
-                urls.len() > self.0.len() / 2,
-                "the cluster cannot start, because too many members have exited"
-            );
             if all_have_a_leader(&urls).await? {
                 return Ok(());
             }
@@ -106,6 +104,15 @@ impl Cluster {
 
     fn running(&self) -> impl Iterator<Item = &Member> {
         self.0.iter().filter(|member| member.process.is_some())
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.running().count() > self.0.len() / 2
+    }
+
+    /// A member may have exited, and then have been restarted, since the last poll.
+    fn refresh(&mut self) {
+        self.0.iter_mut().for_each(|member| while member.poll().is_some() {});
     }
 
     fn report_changes(&mut self) {
@@ -133,9 +140,8 @@ impl Cluster {
 
     /// Sends the signal to all members, and waits for a limited time until they have exited.
     async fn stop(&mut self, signal: Signal) {
+        self.refresh();
         for member in &mut self.0 {
-            // It may have exited, and then have been restarted, since the last poll.
-            while member.poll().is_some() {}
             member.signal(signal);
             // A paused member cannot handle SIGTERM.
             member.signal(Signal::CONT);
