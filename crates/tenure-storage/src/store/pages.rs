@@ -123,27 +123,38 @@ impl Tree {
 /// The offset of damage in the file, and what is wrong there.
 type Damage = (u64, String);
 
-/// Returns the newer of the two heads. Commits write them alternately.
 fn read_head(file: &File, len: u64) -> io::Result<Result<Head, Damage>> {
-    let mut first = match read_one_head(file, len, 0)? {
-        Ok(head) => head,
-        Err(what) => return Ok(Err((0, what))),
-    };
-    let second_at = first.page_bytes as u64;
-    match read_one_head(file, len, second_at)? {
-        Ok(second) if second.page_bytes != first.page_bytes => {
+    newer_head(|offset| read_one_head(file, len, offset))
+}
+
+/// Returns the newer of the two heads. Commits write them alternately, and can do so between the two reads. So a mismatch is damage only
+/// if the next reads find the same.
+fn newer_head(
+    mut read: impl FnMut(u64) -> io::Result<Result<Head, String>>,
+) -> io::Result<Result<Head, Damage>> {
+    let mut mismatch = None;
+    loop {
+        let first = match read(0)? {
+            Ok(head) => head,
+            Err(what) => return Ok(Err((0, what))),
+        };
+        let second_at = first.page_bytes as u64;
+        let second = match read(second_at)? {
+            Ok(head) => head,
+            // LMDB would use the first head, which may have the state before the last commit.
+            Err(what) => return Ok(Err((second_at, what))),
+        };
+        if second.page_bytes != first.page_bytes {
             return Ok(Err((second_at, "the two headers have different page sizes".to_owned())));
         }
-        Ok(second) if (first.transaction, second.transaction) == (0, 0) => {}
-        Ok(second) if first.transaction.abs_diff(second.transaction) != 1 => {
+        let commits = (first.transaction, second.transaction);
+        if commits == (0, 0) || commits.0.abs_diff(commits.1) == 1 {
+            return Ok(Ok(if commits.1 > commits.0 { second } else { first }));
+        }
+        if mismatch.replace(commits) == Some(commits) {
             return Ok(Err((0, "the two headers are not from consecutive commits".to_owned())));
         }
-        Ok(second) if second.transaction > first.transaction => first = second,
-        Ok(_) => {}
-        // LMDB would use the first head, which may have the state before the last commit.
-        Err(what) => return Ok(Err((second_at, what))),
     }
-    Ok(Ok(first))
 }
 
 fn read_one_head(file: &File, len: u64, offset: u64) -> io::Result<Result<Head, String>> {
@@ -476,4 +487,31 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes were sliced"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commits_between_the_reads_of_the_two_heads_are_no_damage() {
+        let newer = |commits: &[u64]| {
+            let mut commits = commits.iter();
+            let tree = || TreeHead { flags: 0, depth: 0, entries: 0, root: 0 };
+            let read = |offset| {
+                let transaction = *commits.next().expect("it needs no further read");
+                Ok(Ok(Head {
+                    offset,
+                    page_bytes: 4096,
+                    free: tree(),
+                    rows: tree(),
+                    last_page: 1,
+                    transaction,
+                }))
+            };
+            newer_head(read).unwrap().ok().map(|head| head.transaction)
+        };
+        assert_eq!(newer(&[2, 5, 6, 9, 10, 11]), Some(11));
+        assert_eq!(newer(&[2, 5, 2, 5]), None);
+    }
 }
