@@ -117,7 +117,9 @@ async fn round(
             failure_report.calls.pop_front();
         }
         let mut task = tokio::spawn(call.send(tally.clone()));
-        if method.can_lock_out() {
+        // It answers after a second. If all rounds ended sooner, it would never count as covered.
+        let is_slow = matches!(style, Style::Empty) && method.path == "/tenure.v1.Clients/List";
+        if method.can_lock_out() || is_slow {
             in_time("the call ends", task).await.expect("no panic");
         } else {
             tokio::select! {
