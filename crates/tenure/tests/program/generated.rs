@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::timeout};
 
 use self::{
     call::{Call, Tally},
@@ -28,6 +28,9 @@ use crate::harness::{Random, Weight, block_on, in_time, reserve, say};
 /// Streams and waits for locks stay open while later requests change what they wait for.
 const OPEN_CALLS_MAX: usize = 32;
 const SHOWN_CALLS_MAX: usize = 40;
+
+/// A round abandons its open calls. Without this wait, a slow method might never answer, and so not count as covered.
+const FIRST_ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The number of calls after which the fixture checks the cluster anyway. An alarm lasts until then.
 const CALLS_PER_REPAIR: usize = 8;
@@ -117,14 +120,16 @@ async fn round(
             failure_report.calls.pop_front();
         }
         let mut task = tokio::spawn(call.send(tally.clone()));
-        // It answers after a second. If all rounds ended sooner, it would never count as covered.
-        let is_slow = matches!(style, Style::Empty) && method.path == "/tenure.v1.Clients/List";
-        if method.can_lock_out() || is_slow {
+        if method.can_lock_out() {
             in_time("the call ends", task).await.expect("no panic");
         } else {
+            let given_time = async {
+                let _ = timeout(FIRST_ANSWER_WAIT_MAX, tally.first_answer(method, is_json)).await;
+                fixture.give_time().await;
+            };
             tokio::select! {
                 ended = &mut task => ended.expect("no panic"),
-                () = fixture.give_time() => open.push_back(task),
+                () = given_time => open.push_back(task),
             }
         }
         if open.len() > OPEN_CALLS_MAX {

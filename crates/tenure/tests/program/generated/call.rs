@@ -5,6 +5,7 @@ use std::{
     convert::Infallible,
     fmt,
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -126,6 +127,13 @@ impl Tally {
         }
         let [refused, accepted] = self.totals();
         assert!(accepted * 3 > refused, "{self}");
+    }
+
+    /// Returns as soon as the method has answered any call.
+    pub async fn first_answer(&self, method: &'static Method, is_json: bool) {
+        while !self.lock().contains_key(&(&*method.path, is_json)) {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
     }
 
     fn totals(&self) -> [usize; 2] {
