@@ -24,6 +24,7 @@ use tokio::process::Command;
 
 use super::Process;
 
+/// On macOS, a socket that only reserves a port would also keep a member from listening on it.
 pub const CAN_RESERVE_PORTS: bool = false;
 
 /// On macOS, this clock includes the time in which the machine was suspended.

@@ -13,7 +13,8 @@ pub struct Ports {
     pub peer: u16,
 }
 
-/// Sockets that are bound, but do not listen. The system gives their ports to no other program while a member starts or is down.
+/// Sockets that are bound, but do not listen. While a member starts or is down, the system does not choose its ports for another program.
+/// A program that asks for one of them can still get it. Without [`os::CAN_RESERVE_PORTS`], nothing is reserved.
 #[derive(Debug, Default)]
 pub struct Reservation(BTreeMap<u16, TcpSocket>);
 
