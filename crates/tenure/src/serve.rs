@@ -195,15 +195,22 @@ fn serve(config: &Config, dev: Option<&Dev>) -> Result<()> {
         }
     });
     notify::stopping();
-    runtime.block_on(clients.stop(halted.is_ok()));
-    let (stopped, mut all_stopped) = oneshot::channel();
+    let (clients_stop, clients_stopped) = oneshot::channel();
+    let (server_stop, server_stopped) = oneshot::channel();
     std::thread::spawn(move || {
+        let _ = clients_stopped.blocking_recv();
         server.stop();
-        let _ = stopped.send(());
+        let _ = server_stop.send(());
     });
+    let is_serving = halted.is_ok();
+    let orderly = async {
+        clients.stop(is_serving).await;
+        let _ = clients_stop.send(());
+        let _ = server_stopped.await;
+    };
     runtime.block_on(async {
         tokio::select! {
-            _ = &mut all_stopped => halted,
+            () = orderly => halted,
             name = signals.second() => {
                 tracing::warn!(signal = name, "exiting at once; acknowledged writes are on disk");
                 Err(Failure::Silent(exit::ERROR).into())

@@ -55,7 +55,7 @@ The agent (see tenure agent --help) uses a free port if its own is taken. It doe
   --dns-port 8600                              for DNS
   --xds 8502                                   also serves xDS, for Envoy and gRPC, on this port or loopback address
   --services PATH                              declares services in a file or a directory
-  --like-consul                                behaves as Consul does
+  --like-consul                                behaves as Consul does. At the end, it tries for up to 20 s to leave the cluster
   --no-agent                                   starts only the server
 
 To see Tenure at work:
@@ -139,12 +139,22 @@ impl Clients {
             demo.stop();
         }
         if let Some((agent, _dir)) = self.agent {
-            if self.leaves && has_quorum {
-                let _ = tokio::time::timeout(LEAVE_WAIT_MAX, agent.leave()).await;
+            if self.leaves
+                && let Err(error) = leave(&agent, has_quorum).await
+            {
+                tracing::warn!(
+                    "the agent has not left: {error:#}. With the same data, the next one must wait for the name of its node"
+                );
             }
             agent.stop().await;
         }
     }
+}
+
+async fn leave(agent: &Agent, has_quorum: bool) -> Result<()> {
+    ensure!(has_quorum, "too few members are running");
+    let left = tokio::time::timeout(LEAVE_WAIT_MAX, agent.leave()).await;
+    Ok(left.ok().context("the cluster does not answer")??)
 }
 
 impl Dev {

@@ -345,6 +345,32 @@ fn with_like_consul_the_agent_leaves_although_the_cluster_is_slow() {
 }
 
 #[test]
+fn with_like_consul_dev_warns_if_the_agent_cannot_leave() {
+    let mut dev = Dev::start(&["--like-consul", "--members=2"]);
+    send_signal(dev.members()[0].id, Signal::KILL);
+    dev.process.stderr.wait_for("was killed by signal 9");
+    dev.stop();
+    dev.process.stderr.wait_for("the agent has not left: too few members are running");
+}
+
+#[test]
+fn a_second_signal_ends_the_wait_for_the_agent_to_leave() {
+    let mut dev = Dev::start(&["--like-consul", "--listen-peer-urls=http://127.0.0.1:0"]);
+    let agent = dev.between("The agent listens on http://", ",");
+    Request::new(agent, "PUT", "/v1/session/create").body("{}").send().ok();
+    // The new member never answers, so the cluster loses its quorum.
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    dev.run(&format!("member add n2 --yes --peer-urls=http://{}", silent.local_addr().expect("it is bound")));
+    wait_for("dev exits", || {
+        dev.process.signal(Signal::TERM);
+        !dev.process.is_running()
+    });
+    assert_eq!(dev.process.wait().code(), Some(1));
+    dev.process.stderr.wait_for("exiting at once");
+    assert_eq!(dev.process.stderr.find("the agent has not left"), None);
+}
+
+#[test]
 fn the_welcome_has_the_xds_address_even_if_the_given_port_is_taken() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let given = taken.local_addr().expect("it is bound").to_string();
