@@ -55,6 +55,14 @@ def test_new_watches_leave_a_silent_stream(client, wiretap):
         watch().close()
 
 
+def test_a_cache_is_loaded_again_if_all_its_streams_are_silent(server, wiretap):
+    with server.client(3) as client, client.cache("silent/", max_age=600) as cache:
+        until(lambda: wiretap.calls("Watch/Watch"))
+        wiretap.on_call = lambda tapped: tapped.method.endswith("Watch/Watch") and tapped.silence()
+        wiretap.silence("Watch/Watch")
+        assert cache.get_or_fill("silent/key", lambda: "computed", ttl=600) == b"computed"
+
+
 def test_a_stream_that_only_answers_pings_stays_open(client, wiretap, hasty_streams, monkeypatch):
     for module in "_watch", "_net.watch_stream":
         monkeypatch.setattr(f"tenure.{module}.RESPONSE_TIMEOUT", TIMEOUT)

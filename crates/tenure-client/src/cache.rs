@@ -347,7 +347,7 @@ impl Mirror {
             });
         }
         let (sent_at, newest) = Box::pin(self.ask()).await?;
-        Box::pin(self.reach(sent_at, &newest)).await?;
+        Box::pin(self.catch_up(sent_at, &newest)).await?;
         let copy = self.copy.borrow();
         Ok(Answer { value: read(&copy), revision: copy.revision, age: self.freshness(&copy).1 })
     }
@@ -401,6 +401,17 @@ impl Mirror {
         Ok((sent_at, response.header.unwrap_or_default()))
     }
 
+    /// Like [`Mirror::reach`], but if the watch does not get there, the copy is loaded again. Behind a proxy, several streams in a row can
+    /// be silent while the cluster works.
+    async fn catch_up(&self, sent_at: Moment, newest: &ResponseHeader) -> Result<(), ClientError> {
+        if self.reach(sent_at, newest).await.is_ok() {
+            return Ok(());
+        }
+        // Callers that time out during the load must not cause another one.
+        self.is_outdated.notify_waiters();
+        self.reach(sent_at, newest).await
+    }
+
     /// Waits until the copy has reached the revision of a response. The watch must also have answered since the request: while it is
     /// silent, the revision may belong to data that has replaced ours. A strict cache would lose its lease then.
     async fn reach(&self, sent_at: Moment, newest: &ResponseHeader) -> Result<(), ClientError> {
@@ -428,7 +439,7 @@ impl Mirror {
             let why = tokio::select! {
                 error = self.follow(watcher) => error.to_string(),
                 error = self.keep_fresh() => error.to_string(),
-                () = self.is_outdated.notified() => "the data may have been replaced".to_owned(),
+                () = self.is_outdated.notified() => "the copy may be outdated".to_owned(),
             };
             log!(debug, prefix = ?self.prefix, %why, "the cache reads all keys again");
             watcher = loop {

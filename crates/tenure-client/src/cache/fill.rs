@@ -124,7 +124,7 @@ impl Cache {
         let sent_at = Moment::now();
         let response = mirror.client.txn_by(Rules::WRITE_WITH_ID, txn).await?;
         let header = response.header.unwrap_or_default();
-        mirror.reach(sent_at, &header).await?;
+        mirror.catch_up(sent_at, &header).await?;
         Ok(response.succeeded.then_some(header.revision))
     }
 }

@@ -108,5 +108,5 @@ class Filler:
         sent_at = now()
         response = await self._mirror.cluster.write(request, with_id=True)
         if not self._mirror.lacks_lease():
-            await self._mirror.reach(sent_at, response.header)
+            await self._mirror.catch_up(sent_at, response.header)
         return response.header.revision if response.succeeded else 0

@@ -137,7 +137,7 @@ class Mirror:
         """Waits until the copy has all changes that were acknowledged before this call."""
         if not self._task:
             await self._opening.result()
-        await self.reach(*await self._ask())
+        await self.catch_up(*await self._ask())
 
     async def _ask(self) -> tuple[float, etcd.ResponseHeader]:
         sent_at, watch, reached = clock.now(), self._watch, self.revision
@@ -147,10 +147,19 @@ class Mirror:
             watch.stop()
         return sent_at, newest
 
-    async def reach(self, sent_at: float, newest: etcd.ResponseHeader) -> None:
+    async def catch_up(self, sent_at: float, newest: etcd.ResponseHeader) -> None:
         """Waits until the copy has got as far as the answer to a linearizable request."""
         read_at = clock.now()
-        end = read_at + self.cluster.timeout
+        try:
+            await self._reach(sent_at, read_at, newest)
+        except Unavailable:
+            # Behind a proxy, several streams in a row can be silent. Without its watch, the copy is loaded again.
+            if not self._watch.is_receiving:
+                self._watch.stop()
+            await self._reach(sent_at, read_at, newest)
+
+    async def _reach(self, sent_at: float, read_at: float, newest: etcd.ResponseHeader) -> None:
+        end = clock.now() + self.cluster.timeout
         while not self._has_reached(newest, read_at):
             self._check_open()
             if clock.now() > end:
@@ -239,7 +248,7 @@ class Mirror:
             except Unavailable:
                 continue
             try:
-                await self.reach(sent_at, newest)
+                await self._reach(sent_at, clock.now(), newest)
             except Unavailable:
                 if not self._watch.is_receiving:
                     return

@@ -1,7 +1,7 @@
 //! Silent streams are opened again, and quiet ones are not.
 
 use tenure_client::leases::WatchRequest;
-use tenure_client::{Delete, KeyRange, Options, Watch};
+use tenure_client::{ClientError, Delete, KeyRange, Options, Watch};
 use tenure_testkit::{TestCluster, simulate};
 use tokio::time::{sleep, timeout};
 
@@ -17,6 +17,19 @@ fn a_silent_watch_resumes_even_if_each_call_of_next_is_dropped_early() {
         put(&cluster.admin(), "v").await;
         let event = async { while timeout(SECOND / 10, next_event(&mut watcher)).await.is_err() {} };
         timeout(RECOVERY_TIME_MAX, event).await.unwrap();
+    });
+}
+
+#[test]
+fn a_cache_is_loaded_again_if_its_watch_does_not_resume_in_time() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let options = Options { request_timeout: SECOND, ..Options::default() };
+        let client = cluster.client_with("a", cluster.members(), options);
+        let cache = client.cache("k").max_stale(3600 * SECOND).open().await.unwrap();
+        assert!(cluster.silence_stream("a", "Watch"));
+        let compute = async || Ok::<_, ClientError>("computed");
+        assert_eq!(cache.get_or_fill("k", 3600 * SECOND, compute).await.unwrap().value, "computed");
     });
 }
 
