@@ -143,7 +143,7 @@ impl Clients {
                 && let Err(error) = leave(&agent, has_quorum).await
             {
                 tracing::warn!(
-                    "the agent has not left: {error:#}. With the same data, the next one must wait for the name of its node"
+                    "the agent {error:#}. After a restart with the same data, new sessions may fail until its lease has expired"
                 );
             }
             agent.stop().await;
@@ -152,9 +152,9 @@ impl Clients {
 }
 
 async fn leave(agent: &Agent, has_quorum: bool) -> Result<()> {
-    ensure!(has_quorum, "too few members are running");
+    ensure!(has_quorum, "cannot leave: too few members are running");
     let left = tokio::time::timeout(LEAVE_WAIT_MAX, agent.leave()).await;
-    Ok(left.ok().context("the cluster does not answer")??)
+    Ok(left.ok().context("cannot leave: the cluster does not answer")??)
 }
 
 impl Dev {

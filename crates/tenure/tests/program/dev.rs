@@ -350,7 +350,7 @@ fn with_like_consul_dev_warns_if_the_agent_cannot_leave() {
     send_signal(dev.members()[0].id, Signal::KILL);
     dev.process.stderr.wait_for("was killed by signal 9");
     dev.stop();
-    dev.process.stderr.wait_for("the agent has not left: too few members are running");
+    dev.process.stderr.wait_for("the agent cannot leave: too few members are running");
 }
 
 #[test]
@@ -367,7 +367,7 @@ fn a_second_signal_ends_the_wait_for_the_agent_to_leave() {
     });
     assert_eq!(dev.process.wait().code(), Some(1));
     dev.process.stderr.wait_for("exiting at once");
-    assert_eq!(dev.process.stderr.find("the agent has not left"), None);
+    assert_eq!(dev.process.stderr.find("the agent cannot leave"), None);
 }
 
 #[test]
