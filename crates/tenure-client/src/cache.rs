@@ -10,7 +10,7 @@ mod partial;
 mod prefixes;
 mod strict;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::{
@@ -142,7 +142,8 @@ impl CacheOptions {
     async fn start(self, is_partial: bool) -> Result<Cache, ClientError> {
         let CacheOptions { client, prefix, max_stale, strict } = self;
         let copy = watch::Sender::new(Copy::empty(is_partial));
-        let (needs_progress, is_outdated, needs_confirmation, is_closed, granting) = Default::default();
+        let (needs_progress, is_lagging, is_outdated, needs_confirmation, is_closed, granting) =
+            Default::default();
         let is_strict = strict.is_some();
         let mirror = Arc::new(Mirror {
             client,
@@ -151,6 +152,7 @@ impl CacheOptions {
             is_strict,
             copy,
             needs_progress,
+            is_lagging,
             is_outdated,
             needs_confirmation,
             is_closed,
@@ -310,6 +312,8 @@ struct Mirror {
     copy: watch::Sender<Copy>,
     /// Asks the watch to report its progress, because a task waits for the copy to reach a revision.
     needs_progress: Notify,
+    /// A task has waited for the watch in vain.
+    is_lagging: Notify,
     /// All keys must be read again.
     is_outdated: Notify,
     /// Wakes the task that tells the cluster which revision a strict cache has reached.
@@ -401,19 +405,19 @@ impl Mirror {
         Ok((sent_at, response.header.unwrap_or_default()))
     }
 
-    /// Like [`Mirror::reach`], but if the watch does not get there, the copy is loaded again. Behind a proxy, several streams in a row can
-    /// be silent while the cluster works.
+    /// Like [`Mirror::reach`], but after a timeout it also waits for the new copy. Behind a proxy, several streams in a row can be silent
+    /// while the cluster works.
     async fn catch_up(&self, sent_at: Moment, newest: &ResponseHeader) -> Result<(), ClientError> {
         if self.reach(sent_at, newest).await.is_ok() {
             return Ok(());
         }
-        // Callers that time out during the load must not cause another one.
-        self.is_outdated.notify_waiters();
         self.reach(sent_at, newest).await
     }
 
     /// Waits until the copy has reached the revision of a response. The watch must also have answered since the request: while it is
     /// silent, the revision may belong to data that has replaced ours. A strict cache would lose its lease then.
+    ///
+    /// After a timeout, the copy is loaded again, unless the watch is receiving a large message.
     async fn reach(&self, sent_at: Moment, newest: &ResponseHeader) -> Result<(), ClientError> {
         let after = self.client.options().request_timeout;
         let is_proven =
@@ -426,7 +430,11 @@ impl Mirror {
                 let _ = time::timeout(PROGRESS_PAUSE, copy.wait_for(is_proven)).await;
             }
         };
-        time::timeout(after, reached).await.map_err(|_| self.client.connect_timeout_error(after))?;
+        if time::timeout(after, reached).await.is_err() {
+            // Callers that time out during the load must not cause another one.
+            self.is_lagging.notify_waiters();
+            return Err(self.client.connect_timeout_error(after));
+        }
         self.copy.send_if_modified(|copy| {
             copy.asked_at = copy.asked_at.max(sent_at);
             false
@@ -454,6 +462,7 @@ impl Mirror {
     /// Applies all changes to the copy. Returns why the watch ended: for example, because the revisions that it needs were compacted.
     async fn follow(&self, mut watcher: Watcher) -> ClientError {
         let mut start_count = 0;
+        let mut is_lagging = pin!(self.is_lagging.notified());
         loop {
             let events = tokio::select! {
                 notice = watcher.next_answer() => match notice {
@@ -463,6 +472,14 @@ impl Mirror {
                 },
                 () = self.needs_progress.notified() => {
                     watcher.demand_answer();
+                    continue;
+                }
+                () = &mut is_lagging => {
+                    // A new copy would have to cross the same slow link, and within the request timeout.
+                    if !watcher.is_receiving() {
+                        return ClientError::WatchEnded { reason: "it does not catch up".to_owned() };
+                    }
+                    is_lagging.set(self.is_lagging.notified());
                     continue;
                 }
             };
@@ -517,7 +534,7 @@ impl Mirror {
         }
     }
 
-    /// Asks the server regularly, so that readers need not wait. Returns if the watch does not get as far as the server.
+    /// Asks the server regularly, so that readers need not wait. Returns if the data was replaced.
     async fn keep_fresh(&self) -> ClientError {
         let pause = (self.max_stale / ASKS_PER_MAX_STALE).clamp(ASK_PAUSE_MIN, ASK_PAUSE_MAX);
         loop {
@@ -528,9 +545,8 @@ impl Mirror {
             if newest.revision < reached {
                 return ClientError::Protocol { what: "the revision went back, so the data was replaced" };
             }
-            if let Err(error) = self.reach(sent_at, &newest).await {
-                return error;
-            }
+            // If this fails, `follow` decides whether to give up the watch.
+            let _ = self.reach(sent_at, &newest).await;
         }
     }
 }

@@ -177,6 +177,11 @@ impl Watcher {
         self.0.demand_answer(!self.0.position.reports_progress);
     }
 
+    /// Whether a part of the next message has just arrived. On a slow link, a large one takes long.
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.0.is_receiving()
+    }
+
     pub(crate) fn start_count(&self) -> u64 {
         self.0.position.start_count
     }

@@ -40,6 +40,11 @@ impl Activity {
         self.times().received_at
     }
 
+    /// Whether a message has begun to arrive after this time, and has not stalled.
+    pub(super) fn is_receiving(&self, after: Instant) -> bool {
+        self.received_at().is_some_and(|at| at > after && at.elapsed() < RESPONSE_PAUSE_MAX)
+    }
+
     /// Waits for `pause`, and longer while a message is on its way.
     pub(super) async fn silence(&self, pause: Duration) {
         time::sleep(pause).await;

@@ -28,12 +28,19 @@ pub(super) struct Liveness {
     next: Step,
     /// When the last step was taken, or something arrived.
     since: Instant,
+    /// When the last complete message arrived.
+    heard_at: Instant,
     ping_timeout: Duration,
 }
 
 impl Liveness {
     pub(super) fn new() -> Liveness {
-        Liveness { next: Step::RequestProgress, since: Instant::now(), ping_timeout: PING_TIMEOUT_MIN }
+        let now = Instant::now();
+        Liveness { next: Step::RequestProgress, since: now, heard_at: now, ping_timeout: PING_TIMEOUT_MIN }
+    }
+
+    pub(super) fn heard_at(&self) -> Instant {
+        self.heard_at
     }
 
     pub(super) fn due(&self) -> Instant {
@@ -54,7 +61,8 @@ impl Liveness {
             }
         }
         self.next = Step::RequestProgress;
-        self.since = Instant::now();
+        self.heard_at = Instant::now();
+        self.since = self.heard_at;
     }
 
     /// The progress was requested before it was due. Returns false if an earlier request is still unanswered.

@@ -170,6 +170,11 @@ impl<P: Position> ResumableStream<P> {
         }
     }
 
+    /// Whether a part of the next message has just arrived.
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.stream.as_ref().is_some_and(|stream| stream.activity.is_receiving(self.liveness.heard_at()))
+    }
+
     /// The reason while the connection is lost; `None` while it works.
     pub(crate) fn outage(&self) -> watch::Receiver<Option<String>> {
         self.outage.subscribe()

@@ -60,6 +60,19 @@ fn a_large_event_on_a_slow_link_does_not_move_its_watch_to_another_member() {
 }
 
 #[test]
+fn a_cache_keeps_its_watch_while_a_large_event_crosses_a_slow_link() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let cache = cluster.client("a").cache("k").open().await.unwrap();
+        cluster.throttle("a", 50_000);
+        put(&cluster.client("b"), &"v".repeat(1_000_000)).await;
+        sleep(30 * SECOND).await;
+        assert_eq!(cache.get("k").await.unwrap().value.unwrap().value.len(), 1_000_000);
+        assert_eq!(call_count(&cluster, "Watch").await, 1);
+    });
+}
+
+#[test]
 fn a_watch_starts_although_responses_take_seconds() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
