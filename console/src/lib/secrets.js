@@ -8,11 +8,15 @@ import { isObject, objectOf, stringify } from './json.js';
 const DOTS = '••••';
 export const MASK = DOTS + DOTS;
 
+/** Can follow a name, as in `TOKEN_PROD`. */
+const VARIANT = String.raw`(?:[_-]?(?:\d|prod|production|staging|test|dev|live|old|new))?`;
+
 /** `max_tokens`, `token_ttl` and `sort_key` are not secrets. */
 const NAME = [
   String.raw`(?:password|passwd|passphrase|secret|credential|密码|[密秘私]钥|口令|令牌)[\w-]{0,64}`,
-  '(?:api|app|access|auth|private|sign|signing|encrypt|encryption|aes|hmac|jwt|master|license|ssh|tls|session|account)[_.-]?keys?',
-  'token|pwd|authorization|requirepass|dbpass|(?<![a-z])(?:pass|salt|dsn|sk|pw|pat)',
+  `(?:api|app|access|auth|private|sign|signing|encrypt|encryption|aes|hmac|jwt|master|license|ssh|tls|session|account)[_.-]?(?:keys?|tokens)${VARIANT}`,
+  `(?:token|pwd|authorization|requirepass|dbpass|basic[_-]?auth)${VARIANT}`,
+  '(?<![a-z])(?:pass|salt|dsn|sk|pw|pat)',
 ].join('|');
 const SECRET_NAME = new RegExp(String.raw`(?:${NAME})(?:$|[./[])`, 'i');
 

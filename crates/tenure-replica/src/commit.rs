@@ -175,7 +175,7 @@ fn kind_of(proposal: &Proposal) -> Kind {
         Command::Write(write) => match write {
             Write::Put(_) => Kind::Put,
             Write::DeleteRange(_) | Write::Break(_) => Kind::DeleteRange,
-            Write::Txn(_) => Kind::Txn,
+            Write::Txn(_) | Write::Enqueue(_) => Kind::Txn,
             Write::Compact { .. } => Kind::Compact,
             Write::Grant(_) => Kind::Grant,
             Write::GrantAll(_) => Kind::GrantAll,

@@ -1,7 +1,7 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 9)     1  kind of command
+//! 0  format version (1 to 10)    1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
@@ -22,8 +22,9 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, Entry, Flaw, HISTORY_FORMAT, LEASES_FORMAT, LeaseStep,
-    MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp, TIMELINE_FORMAT, Write,
+    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, ENQUEUE_FORMAT, Entry, Flaw, HISTORY_FORMAT, LEASES_FORMAT,
+    LeaseStep, MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp,
+    TIMELINE_FORMAT, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteDigest, WriteId};
 use thiserror::Error;
@@ -49,6 +50,8 @@ const IDENTIFIED: u8 = 7;
 const HISTORY: u8 = 8;
 /// The same header again, for [`TIMELINE_FORMAT`].
 const TIMELINE: u8 = 9;
+/// The same header again, for [`ENQUEUE_FORMAT`].
+const ENQUEUE: u8 = 10;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -100,7 +103,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {TIMELINE}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {ENQUEUE}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -173,6 +176,9 @@ impl Proposal {
                     self.frame(Kind::Txn, &log::Txn { term, clock, ..convert::txn_to_log(txn) })
                 }
                 Write::Txn(txn) => self.frame(Kind::Txn, &convert::txn_to_log(txn)),
+                Write::Enqueue(txn) => {
+                    self.frame(Kind::Enqueue, &log::Txn { term, clock, ..convert::txn_to_log(txn) })
+                }
                 Write::Compact { revision, physical: _ } => {
                     self.frame(Kind::Compact, &log::Compact { revision: revision.0 })
                 }
@@ -222,7 +228,9 @@ impl Proposal {
     /// The format of entries that the command needs, whatever its user.
     fn format(&self) -> u32 {
         match &self.command {
-            _ if self.write_id.is_some() => RECEIPTS_FORMAT,
+            Command::Write(write) if self.write_id.is_some() => {
+                format_of_write(write, None).max(RECEIPTS_FORMAT)
+            }
             Command::Write(write) => format_of_write(write, None),
             Command::UseFormat { format, .. } => *format,
             Command::Leadership(_) => TIMELINE_FORMAT,
@@ -234,7 +242,8 @@ impl Proposal {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match self.format() {
-            TIMELINE_FORMAT.. => TIMELINE,
+            ENQUEUE_FORMAT.. => ENQUEUE,
+            TIMELINE_FORMAT => TIMELINE,
             HISTORY_FORMAT => HISTORY,
             RECEIPTS_FORMAT => IDENTIFIED,
             STRICT_FORMAT => STRICT,
@@ -278,7 +287,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED..=TIMELINE => 8,
+            DATED..=ENQUEUE => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -310,6 +319,11 @@ impl Proposal {
                 let txn = convert::txn_from_log(logged)?;
                 stamp = (format >= STRICT && txn.compares_lease()).then_some(stamped);
                 txn.into_command()
+            }
+            Kind::Enqueue => {
+                let logged = log::Txn::decode(data)?;
+                stamp = Some(Stamp { term: logged.term, clock: Nanos(logged.clock) });
+                checked(convert::txn_from_log(logged)?.validate(usize::MAX).map(Write::Enqueue))
             }
             Kind::Compact => Write::compact(Revision(log::Compact::decode(data)?.revision)).into(),
             Kind::Scrub => Command::Scrub { limit: log::Scrub::decode(data)?.limit },
@@ -446,12 +460,16 @@ pub(crate) fn publishes(data: &Bytes) -> Option<MemberId> {
 /// Whether an entry can add rows to the checkpoint without limit. Deletions and expiry cannot, because they are limited by what exists.
 /// Membership changes cannot either, because there are few members.
 pub(crate) fn adds(data: &Bytes) -> bool {
-    matches!(Kind::of(data), Some(Kind::Put | Kind::Txn | Kind::Grant | Kind::GrantAll | Kind::Auth))
+    matches!(
+        Kind::of(data),
+        Some(Kind::Put | Kind::Txn | Kind::Enqueue | Kind::Grant | Kind::GrantAll | Kind::Auth)
+    )
 }
 
 /// The format of entries since which members can apply this write of this user.
 pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
     match write {
+        Write::Enqueue(_) => ENQUEUE_FORMAT,
         Write::GrantAll(leases) if leases.iter().any(|lease| lease.terms.details().needs_strict_format()) => {
             STRICT_FORMAT
         }
@@ -471,6 +489,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&ENQUEUE) => ENQUEUE_FORMAT,
         Some(&TIMELINE) => TIMELINE_FORMAT,
         Some(&HISTORY) => HISTORY_FORMAT,
         Some(&IDENTIFIED) => RECEIPTS_FORMAT,

@@ -38,11 +38,8 @@ pub(crate) struct Submitted {
 impl Submitted {
     /// The format of entries since which members can apply it.
     pub(crate) fn format(&self) -> u32 {
-        if self.id.is_some() {
-            RECEIPTS_FORMAT
-        } else {
-            entry::format_of_write(&self.write, self.user.as_ref())
-        }
+        let format = entry::format_of_write(&self.write, self.user.as_ref());
+        if self.id.is_some() { format.max(RECEIPTS_FORMAT) } else { format }
     }
 }
 
@@ -455,7 +452,12 @@ impl Outgoing {
 /// Whether the entry of this write can add rows to the checkpoint, as in [`entry::adds`].
 fn adds(write: &Write) -> bool {
     match write {
-        Write::Put(_) | Write::Txn(_) | Write::Grant(_) | Write::GrantAll(_) | Write::Auth(_) => true,
+        Write::Put(_)
+        | Write::Txn(_)
+        | Write::Enqueue(_)
+        | Write::Grant(_)
+        | Write::GrantAll(_)
+        | Write::Auth(_) => true,
         Write::DeleteRange(_)
         | Write::Compact { .. }
         | Write::Renew(_)
@@ -473,7 +475,7 @@ fn weight(write: &Write) -> usize {
     ENTRY_OVERHEAD
         + match write {
             Write::Put(put) => put_weight(put),
-            Write::Txn(txn) => txn_weight(txn),
+            Write::Txn(txn) | Write::Enqueue(txn) => txn_weight(txn),
             Write::Member(change) => member_weight(change),
             Write::Auth(change) => auth_weight(change),
             Write::Grant(terms) => terms_weight(terms),

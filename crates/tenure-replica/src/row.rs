@@ -21,8 +21,8 @@ use tenure_state::applied::{
     AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Receipt, Role, TimelineEvent, Token, User,
 };
 use tenure_state::command::{
-    Alarm, BOUNDED_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT,
-    TIMELINE_FORMAT,
+    Alarm, BOUNDED_FORMAT, ENQUEUE_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT, RESERVED_FORMAT,
+    STRICT_FORMAT, TIMELINE_FORMAT,
 };
 use tenure_state::ids::{COUNT_MAX, HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use tenure_state::jump::Jump;
@@ -54,7 +54,7 @@ use crate::wal::Origin;
 /// | 8 | receipts; written since [`RECEIPTS_FORMAT`] is in use |
 /// | 9 | the history ID in the header, and fewer ended leases if they are large; written since [`HISTORY_FORMAT`] is in use |
 /// | 10 | events, the timeline in the header, and more archived leases; written since [`TIMELINE_FORMAT`] is in use |
-/// | 11 | the end of the wait for new locks in the header; written from a restore or a forced recovery until this wait is over |
+/// | 11 | the end of the wait for new locks in the header; written during this wait, and since [`ENQUEUE_FORMAT`] is in use |
 pub const FORMAT: u32 = 11;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
@@ -208,7 +208,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
         _ if meta.locks_wait_until.is_some() => LOCK_WAIT_ROWS,
-        TIMELINE_FORMAT.. => TIMELINE_ROWS,
+        ENQUEUE_FORMAT.. => LOCK_WAIT_ROWS,
+        TIMELINE_FORMAT => TIMELINE_ROWS,
         HISTORY_FORMAT => HISTORY_ROWS,
         RECEIPTS_FORMAT => RECEIPTS_ROWS,
         STRICT_FORMAT => STRICT_ROWS,

@@ -71,7 +71,8 @@ impl Job {
             | Work::Salvage { .. }
             | Work::Put(_)
             | Work::Delete(_)
-            | Work::Txn(_) => false,
+            | Work::Txn(_)
+            | Work::Enqueue { .. } => false,
         }
     }
 }
@@ -110,6 +111,12 @@ enum Work {
     Put(Put),
     Delete(Deleting),
     Txn(Box<Executing>),
+    /// Execute the transaction, and then grant the markers of its claims.
+    Enqueue {
+        executing: Box<Executing>,
+        user: Option<Arc<str>>,
+        at: Nanos,
+    },
     Trees(Ending, AfterTrees),
     /// Drop ended leases until they fit the limits of the new format, and then switch to it.
     Format {
@@ -313,6 +320,10 @@ impl State {
             Write::Txn(txn) => {
                 return self.work_on(Work::Txn(Box::new(Executing::new((**txn).clone()))), draft);
             }
+            Write::Enqueue(txn) => {
+                let executing = Box::new(Executing::new((**txn).clone()));
+                return self.work_on(Work::Enqueue { executing, user: user.cloned(), at }, draft);
+            }
             Write::Compact { revision, physical: _ } => {
                 self.mvcc.compact(*revision)?;
                 Reply::Compact { revision: self.mvcc.revision() }
@@ -408,6 +419,10 @@ impl State {
             Work::Grants(granting) => granting.advance(self, draft),
             Work::Delete(deleting) => deleting.advance(self, draft).map(Reply::DeleteRange),
             Work::Txn(executing) => executing.advance(self, draft)?.map(Reply::Txn),
+            Work::Enqueue { executing, user, at } => executing.advance(self, draft)?.map(|reply| {
+                self.mark_waiters(user.as_deref(), *at, draft);
+                Reply::Txn(reply)
+            }),
             Work::Trees(ending, then) => ending
                 .advance(self, draft)
                 .map(|ended| self.after_trees(core::mem::replace(then, AfterTrees::Revoke), ended, draft)),

@@ -85,7 +85,7 @@ impl State {
                 }
             }
             Write::DeleteRange(delete) => named.add(prefixes, |prefix| prefix.overlaps(&delete.range)),
-            Write::Txn(txn) => add_txn(txn, prefixes, &mut named),
+            Write::Txn(txn) | Write::Enqueue(txn) => add_txn(txn, prefixes, &mut named),
             Write::Revoke { id } if !self.leases.contains(*id) => return PrefixSet::ALL,
             Write::RevokeAll { ids, .. } | Write::Release { ids, .. }
                 if ids.iter().any(|id| !self.leases.contains(*id)) =>

@@ -122,6 +122,8 @@ pub const RECEIPTS_FORMAT: u32 = 9;
 pub const HISTORY_FORMAT: u32 = 10;
 /// The format of entries since which members record the [timeline](crate::timeline), and archive all expired leases.
 pub const TIMELINE_FORMAT: u32 = 11;
+/// The format of entries since which members know [`Write::Enqueue`].
+pub const ENQUEUE_FORMAT: u32 = 12;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {
@@ -135,6 +137,9 @@ pub enum Write {
     Put(Valid<Put>),
     DeleteRange(DeleteRange),
     Txn(Valid<Txn>),
+    /// The transaction with which a call of the Lock or Election service joins a queue. If its claim has to wait, it gets a
+    /// [marker](crate::waiter).
+    Enqueue(Valid<Txn>),
     /// Makes older revisions unreadable at once. [`Command::Scrub`] deletes their versions afterwards.
     Compact {
         revision: Revision,

@@ -24,6 +24,8 @@ pub struct Forecast {
     leases: LeaseTable,
     /// The leases that earlier entries may grant, change or end. They and their descendants get no prediction.
     doubted: BTreeSet<LeaseId>,
+    /// Earlier entries may grant markers, whose IDs are not known yet.
+    may_grant_markers: bool,
     /// The keys that may be written or deleted.
     keys: Spans,
     /// Leases with a deadline up to this time may expire.
@@ -35,7 +37,7 @@ impl Forecast {
         let leases = state.leases.empty_copy();
         let doubted = BTreeSet::new();
         let keys = Spans::default();
-        Forecast { leases, doubted, keys, expired_until: None }
+        Forecast { leases, doubted, may_grant_markers: false, keys, expired_until: None }
     }
 
     /// Takes the next entry, beginning with the unfinished one if there is one. `state` may advance between calls, but not beyond this
@@ -74,6 +76,10 @@ impl Forecast {
             Write::Put(put) => self.add_key(&put.key),
             Write::DeleteRange(delete) => self.keys.add(delete.range.clone()),
             Write::Txn(txn) => self.add_txn(txn),
+            Write::Enqueue(txn) => {
+                self.may_grant_markers = true;
+                self.add_txn(txn);
+            }
             Write::Grant(terms) => self.doubted.extend([terms.id]),
             Write::GrantAll(leases) => {
                 self.doubted.extend(
@@ -142,7 +148,8 @@ impl Forecast {
             return false;
         }
         if !state.leases.contains(id) {
-            return !self.leases.contains(self.leases.resolve(id)) && !state.is_changing_leases();
+            let may_appear = self.may_grant_markers || state.is_changing_leases();
+            return !may_appear && !self.leases.contains(self.leases.resolve(id));
         }
         if state.leases.terms(id).is_some_and(LeaseTerms::is_cache) {
             return false;

@@ -69,6 +69,7 @@ pub mod refusal;
 pub mod timeline;
 pub mod txn;
 pub mod value;
+pub mod waiter;
 
 pub use crate::ended::{
     ARCHIVED_BYTES_MAX, ARCHIVED_MAX, FIRST_POSITION, Fact, KEPT_BYTES_MAX, KEPT_MAX, Kept, Sketch,

@@ -75,7 +75,7 @@ impl State {
         let left = until - at;
         match write {
             Write::Put(put) => self.check_put(put, left),
-            Write::Txn(txn) => self.check_txn_puts(txn, left),
+            Write::Txn(txn) | Write::Enqueue(txn) => self.check_txn_puts(txn, left),
             Write::GrantAll(leases) => leases.iter().try_for_each(|lease| {
                 let id = lease.terms.id;
                 let queues = !lease.terms.details().resource.is_empty()

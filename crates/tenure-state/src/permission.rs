@@ -84,7 +84,7 @@ fn needs(state: &State, write: &Write) -> Vec<Need> {
     match write {
         Write::Put(put) => add_put(put, &mut needs),
         Write::DeleteRange(delete) => add_delete(delete, &mut needs),
-        Write::Txn(txn) => add_txn(state, txn, &mut needs),
+        Write::Txn(txn) | Write::Enqueue(txn) => add_txn(state, txn, &mut needs),
         Write::Grant(terms) => add_terms(terms, &mut needs),
         Write::GrantAll(leases) => leases.iter().for_each(|lease| add_lease(lease, &mut needs)),
         Write::Renew(renewal) => {
@@ -185,6 +185,7 @@ fn needs_no_user(write: &Write) -> bool {
         Write::Put(_)
         | Write::DeleteRange(_)
         | Write::Txn(_)
+        | Write::Enqueue(_)
         | Write::Grant(_)
         | Write::GrantAll(_)
         | Write::Renew(_)

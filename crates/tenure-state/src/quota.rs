@@ -175,7 +175,7 @@ fn changes_data(write: &Write) -> bool {
         | Write::Release { .. }
         | Write::Break(_)
         | Write::AllowCaches { .. } => true,
-        Write::Txn(txn) => !txn.is_read_only(),
+        Write::Txn(txn) | Write::Enqueue(txn) => !txn.is_read_only(),
         Write::Renew(_) | Write::Alarm { .. } | Write::Member(_) | Write::Auth(_) => false,
     }
 }
@@ -184,7 +184,7 @@ fn changes_data(write: &Write) -> bool {
 pub fn cost(write: &Write) -> u64 {
     match write {
         Write::Put(put) => put_bytes(put.key.len(), put.value.as_ref().map_or(0, |value| value.len())),
-        Write::Txn(txn) => txn_cost(txn),
+        Write::Txn(txn) | Write::Enqueue(txn) => txn_cost(txn),
         // Only the key that tells the holder the reason counts here. The note in the lease replaces the previous one.
         Write::Break(claim) => claim.notice().map_or(0, |put| put_bytes(put.key.len(), claim.reason.len())),
         Write::Grant(terms) => lease_bytes(terms),

@@ -96,7 +96,11 @@ impl Global {
     }
 
     pub fn client_without_login(&self, endpoints: &[String], request_timeout: Duration) -> Result<Client> {
-        self.client_with_tls(endpoints, request_timeout, self.tls.settings().map_err(Failure::Usage)?)
+        self.client_with_tls(
+            endpoints,
+            request_timeout,
+            self.tls.settings(endpoints).map_err(Failure::Usage)?,
+        )
     }
 
     fn client_with_tls(

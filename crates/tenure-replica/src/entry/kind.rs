@@ -1,7 +1,7 @@
 //! The kinds of log entries, and what the header of each kind needs.
 
 use bytes::Bytes;
-use tenure_state::command::{AUTH_FORMAT, LEASES_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT};
+use tenure_state::command::{AUTH_FORMAT, ENQUEUE_FORMAT, LEASES_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT};
 
 use super::{DATED, NAMED, PLAIN};
 use crate::formats::OLDEST;
@@ -34,11 +34,13 @@ pub(super) enum Kind {
     AllowCaches,
     Leadership,
     WaitForHolders,
+    /// Its message is that of [`Kind::Txn`].
+    Enqueue,
 }
 
 impl Kind {
     /// All kinds, indexed by the byte that encodes them.
-    pub(super) const ALL: [Kind; 23] = [
+    pub(super) const ALL: [Kind; 24] = [
         Kind::Nothing,
         Kind::Put,
         Kind::DeleteRange,
@@ -62,6 +64,7 @@ impl Kind {
         Kind::AllowCaches,
         Kind::Leadership,
         Kind::WaitForHolders,
+        Kind::Enqueue,
     ];
 
     /// The kind of an encoded entry.
@@ -76,6 +79,7 @@ impl Kind {
             Kind::Auth => AUTH_FORMAT,
             Kind::Release | Kind::Break | Kind::AllowCaches => STRICT_FORMAT,
             Kind::Leadership => TIMELINE_FORMAT,
+            Kind::Enqueue => ENQUEUE_FORMAT,
             _ => OLDEST,
         }
     }

@@ -211,6 +211,7 @@ fn write() -> impl Strategy<Value = Write> {
         put().prop_filter_map(INVALID, |put| put.validate().ok().map(Write::Put)),
         delete().prop_map(Write::DeleteRange),
         txn().prop_filter_map(INVALID, |txn| txn.validate(usize::MAX).ok().map(Write::Txn)),
+        txn().prop_filter_map(INVALID, |txn| txn.validate(usize::MAX).ok().map(Write::Enqueue)),
         any::<i64>().prop_map(|revision| Write::compact(Revision(revision))),
         (any::<u64>(), any::<[i64; 2]>()).prop_map(|(ttl, [id, parent])| {
             let terms = LeaseTerms::new(LeaseId(id), Nanos(ttl));
@@ -258,7 +259,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
-        1 => (0..=TIMELINE_FORMAT, any::<Option<u64>>())
+        1 => (0..=ENQUEUE_FORMAT, any::<Option<u64>>())
             .prop_map(|(format, id)| Command::UseFormat { format, history_id: id.map(HistoryId) }),
         1 => any::<(u64, Option<u64>, u64, bool)>().prop_map(|(leader, silence, silence_max, has_restarted)| {
             convert::leadership_from_log(log::Leadership { leader, silence, silence_max, has_restarted })
@@ -271,7 +272,8 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: TIMELINE_FORMAT.., .. } | Command::Leadership(_) => TIMELINE_FORMAT,
+        Command::UseFormat { format: ENQUEUE_FORMAT.., .. } => ENQUEUE_FORMAT,
+        Command::UseFormat { format: TIMELINE_FORMAT, .. } | Command::Leadership(_) => TIMELINE_FORMAT,
         Command::UseFormat { format: HISTORY_FORMAT, .. } => HISTORY_FORMAT,
         Command::UseFormat { format: RECEIPTS_FORMAT, .. } => RECEIPTS_FORMAT,
         Command::UseFormat { format: STRICT_FORMAT, .. } => STRICT_FORMAT,
@@ -309,6 +311,7 @@ proptest! {
         let stamp = match &command {
             Command::Write(
                 Write::Grant(_)
+                | Write::Enqueue(_)
                 | Write::GrantAll(_)
                 | Write::Renew(_)
                 | Write::RevokeAll { .. }
@@ -328,10 +331,11 @@ proptest! {
             _ => true,
         };
         let unix_ms = if is_dated { unix_ms } else { 0 };
-        let format = if write_id.is_some() { RECEIPTS_FORMAT } else { format_of_command(&command, user.as_ref()) };
+        let format = format_of_command(&command, user.as_ref()).max(write_id.map_or(0, |_| RECEIPTS_FORMAT));
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, command, batches };
         let data = proposal.encode();
         let version = match format {
+            ENQUEUE_FORMAT => ENQUEUE,
             TIMELINE_FORMAT => TIMELINE,
             HISTORY_FORMAT => HISTORY,
             RECEIPTS_FORMAT => IDENTIFIED,

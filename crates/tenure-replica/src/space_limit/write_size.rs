@@ -12,7 +12,7 @@ const COUNT_LOOKS_MAX: usize = 500;
 pub(super) fn deleted_keys(state: &State, write: &Write) -> u64 {
     match write {
         Write::DeleteRange(delete) => count_keys(state, &delete.range),
-        Write::Txn(txn) => count_deleted(state, txn, &mut { COUNTED_RANGES_MAX }),
+        Write::Txn(txn) | Write::Enqueue(txn) => count_deleted(state, txn, &mut { COUNTED_RANGES_MAX }),
         _ => 0,
     }
 }
@@ -43,7 +43,7 @@ fn count_keys(state: &State, range: &KeyRange) -> u64 {
 pub(super) fn kept_bytes(state: &State, write: &Write) -> usize {
     match write {
         Write::Put(put) => kept_by_put(state, put),
-        Write::Txn(txn) => kept_by_txn(state, txn),
+        Write::Txn(txn) | Write::Enqueue(txn) => kept_by_txn(state, txn),
         _ => 0,
     }
 }

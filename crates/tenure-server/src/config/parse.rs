@@ -196,8 +196,8 @@ const OF_OTHERS: [&str; 12] = [
 /// A variable of etcd that is not a flag. It lets etcd run on untested architectures.
 const NO_FLAG_OF_ETCD: &str = "UNSUPPORTED_ARCH";
 
-/// Without these paths, the server would start on other data, or open to everyone.
-const DECISIVE_PATHS: [&str; 4] = ["data-dir", "config-file", "trusted-ca-file", "peer-trusted-ca-file"];
+/// Without these paths, the server would start on other data, or with other settings.
+const DECISIVE_PATHS: [&str; 2] = ["data-dir", "config-file"];
 
 /// The prefixes of variables. The last one has precedence.
 pub(super) const PREFIXES: [&str; 2] = ["ETCD_", "TENURE_"];

@@ -166,7 +166,7 @@ fn every_flag_of_etcd_is_known_and_takes_its_default() {
         let name = flag.name;
         let default = flag.default;
         let arg = format!("--{name}={default}");
-        if ["data-dir", "config-file", "trusted-ca-file", "peer-trusted-ca-file"].contains(&name) {
+        if ["data-dir", "config-file"].contains(&name) {
             assert_is_hazard(&[&arg], &[], &format!("--{name} is empty"));
         } else {
             serve(&[&arg]);
@@ -565,7 +565,7 @@ fn the_command_line_of_kubeadm_is_accepted() {
 #[test]
 fn a_member_that_requires_certificates_as_with_kubeadm_is_secure() {
     let secured = "--listen-client-urls=https://127.0.0.1:2379,https://10.0.0.7:2379 --listen-peer-urls=https://10.0.0.7:2380 \
-                   --listen-metrics-urls=http://127.0.0.1:2381 --cert-file=a --key-file=b \
+                   --listen-metrics-urls=http://127.0.0.1:2381 --cert-file=a --key-file=b --client-cert-auth=true --trusted-ca-file=c \
                    --peer-cert-file=d --peer-key-file=e --peer-client-cert-auth=true --peer-trusted-ca-file=c";
     let insecurities = |more: &str| {
         serve_with(&Vec::from_iter(format!("{secured} {more}").split_whitespace()), &[])
@@ -573,11 +573,9 @@ fn a_member_that_requires_certificates_as_with_kubeadm_is_secure() {
             .insecurities()
             .join("; ")
     };
-    assert!(insecurities("").contains("every client can read"));
-    let insecurities =
-        |more: &str| insecurities(&format!("--client-cert-auth=true --trusted-ca-file=c {more}"));
     assert_eq!(insecurities(""), "");
     for (more, risk) in [
+        ("--client-cert-auth=false --trusted-ca-file=", "every client can read"),
         (
             "--listen-client-urls=https://10.0.0.7:2379,http://10.0.0.7:2378",
             "can connect (http://10.0.0.7:2378)",
@@ -587,6 +585,12 @@ fn a_member_that_requires_certificates_as_with_kubeadm_is_secure() {
     ] {
         assert!(insecurities(more).contains(risk), "{more}: {}", insecurities(more));
     }
+}
+
+#[test]
+fn an_unset_variable_for_the_ca_file_does_not_open_the_server() {
+    let args = ["--listen-client-urls=https://127.0.0.1:2379", "--auto-tls", "--trusted-ca-file="];
+    assert_is_hazard(&args, &[], "--trusted-ca-file is empty");
 }
 
 #[test]

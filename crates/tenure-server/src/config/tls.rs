@@ -142,6 +142,7 @@ impl Settings {
         }
         let ca = self.file(flags.ca);
         if ca.is_none() {
+            self.check_empty_ca(flags);
             let why = format!("it needs --{} with the CA that signs these certificates", flags.ca);
             for name in [flags.require, flags.crl, flags.hostnames, flags.common_names] {
                 if !name.is_empty() && self.is_changed(name) {
@@ -180,6 +181,15 @@ impl Settings {
             max_version,
             cipher_suites,
         })
+    }
+
+    /// In a script, an unset variable leaves the flag empty, and the server would accept everyone. Files are exempt, because etcd's sample
+    /// file has the empty setting.
+    fn check_empty_ca(&mut self, flags: &'static TlsFlags) {
+        let TlsFlags { ca, require, .. } = flags;
+        if self.is_set(ca) && self.origin(ca) == format!("--{ca}") && !self.is_set(require) {
+            self.hazard(format!("--{ca} is empty; give it a path, or add --{require}=false"));
+        }
     }
 
     /// Reports the TLS settings of connections that do not use TLS. `is_open`: the server accepts such connections.

@@ -203,3 +203,16 @@ async fn unfinished_headers_count() {
         assert!(within(closings.join_next()).await.is_some(), "one is closed");
     }
 }
+
+#[tokio::test]
+async fn the_headers_of_http1_have_a_limit() {
+    let served = start().await;
+    for (kib, status) in [(63, "HTTP/1.1 200"), (64, "HTTP/1.1 431")] {
+        let mut socket = TcpStream::connect(served.address()).await.expect("the server listens");
+        let request = format!("GET /version HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(kib << 10));
+        socket.write_all(request.as_bytes()).await.expect("it fits into the buffers");
+        let mut line = [0; 12];
+        within(socket.read_exact(&mut line)).await.expect("a response");
+        assert_eq!(String::from_utf8_lossy(&line), status);
+    }
+}

@@ -44,14 +44,22 @@ impl Caller {
 
     /// Returns once the call has its place in the queue.
     async fn lock(&self, lease: i64) -> JoinHandle<Result<(), Status>> {
+        self.grant(lease).await;
+        let call = self.call(lease);
+        sleep(SECOND).await;
+        call
+    }
+
+    async fn grant(&self, lease: i64) {
         let grant = self.request(pb::LeaseGrantRequest { id: lease, ttl: 3600 });
         // A retry finds its lease.
         let _ = LeaseClient::new(self.channel.clone()).lease_grant(grant).await;
+    }
+
+    fn call(&self, lease: i64) -> JoinHandle<Result<(), Status>> {
         let request = self.request(LockRequest { name: "db".into(), lease });
         let mut locks = LockClient::new(self.channel.clone());
-        let call = tokio::spawn(async move { locks.lock(request).await.map(drop) });
-        sleep(SECOND).await;
-        call
+        tokio::spawn(async move { locks.lock(request).await.map(drop) })
     }
 }
 
@@ -168,4 +176,31 @@ fn the_claim_of_a_limited_user_is_withdrawn_from_a_full_store() {
         sleep(WITHDRAWN_WITHIN).await;
         assert_eq!(queue(&cluster.admin()).await, [1, 3]);
     });
+}
+
+#[test]
+fn a_crash_at_any_moment_of_joining_the_queue_leaves_no_claim() {
+    for crashes_leader in [false, true] {
+        simulate(async move || {
+            let cluster = TestCluster::start(3).await;
+            let followers = cluster.followers().await;
+            let doomed = if crashes_leader { cluster.leader().await } else { followers[1] };
+            Caller::at(&cluster, followers[0], None).await.lock(1).await;
+            let caller = Caller::at(&cluster, doomed, None).await;
+            for lease in 2..40 {
+                caller.grant(lease).await;
+            }
+            // At the crash, each call is at another point of its way.
+            for lease in 2..40 {
+                caller.call(lease);
+                sleep(Duration::from_millis(1)).await;
+            }
+            cluster.kill(doomed);
+            let admin = cluster.admin();
+            sleep(5 * SECOND).await;
+            assert!((10..39).contains(&queue(&admin).await.len()), "the crash came in the middle");
+            sleep(WITHDRAWN_WITHIN).await;
+            assert_eq!(queue(&admin).await, [1]);
+        });
+    }
 }

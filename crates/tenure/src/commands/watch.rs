@@ -1,8 +1,11 @@
 //! `tenure watch`: prints changes of keys as they happen.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail};
-use tenure_client::{Client, Filter, Get, KeyRange, Notice, Watch};
+use tenure_client::{Client, ClientError, Filter, Get, KeyRange, Notice, Watch};
 use tokio::sync::watch::Receiver;
+use tokio::time::sleep;
 
 use super::{key_range, prefix_hint};
 use crate::{
@@ -12,6 +15,7 @@ use crate::{
 };
 
 const RECONNECTED: &str = "reconnected; no events were missed";
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<()> {
     if let Some(hint) = prefix_hint(&args.keys) {
@@ -33,7 +37,7 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
         });
     }
     let mut watcher = client.watch(watch).await?;
-    let history = history_id(client).await;
+    let history = history_id(client).await?;
     let mut outages = Outages::new(watcher.outage(), RECONNECTED);
     loop {
         let notice = tokio::select! {
@@ -42,11 +46,9 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
             notice = watcher.next() => Some(notice?),
         };
         if outages.is_back() {
-            let has_other_history =
-                history.as_ref().zip(history_id(client).await).is_some_and(|(old, new)| *old != new);
             // Until the watch has passed `--rev`, its position may be in the future.
             let reached = Some(watcher.next_revision()).filter(|next| *next != args.rev).map(|next| next - 1);
-            if has_other_history || has_lost(client, &range, reached).await {
+            if is_replaced(client, history.as_deref(), &range, reached).await? {
                 bail!("reconnected, but the data was replaced; read the keys, and start the watch again");
             }
         }
@@ -75,16 +77,35 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
     }
 }
 
-/// etcd has none.
-async fn history_id(client: &Client) -> Option<String> {
-    Some(client.upgrade_status().await.ok()?.history_id).filter(|id| !id.is_empty())
+/// `None` if the server does not tell it, as etcd.
+async fn history_id(client: &Client) -> Result<Option<String>, ClientError> {
+    match client.upgrade_status().await {
+        Ok(status) => Ok(Some(status.history_id).filter(|id| !id.is_empty())),
+        Err(error) if error.is_transient() => Err(error),
+        Err(_) => Ok(None),
+    }
 }
 
-/// Whether the cluster's revision is lower than one that it has reached. This also notices an old copy of the same history.
-async fn has_lost(client: &Client, range: &KeyRange, reached: Option<i64>) -> bool {
-    let Some(reached) = reached else { return false };
-    let response = client.get(Get::key(range.key.clone()).count_only()).await;
-    response.ok().and_then(|response| response.header).is_some_and(|header| header.revision < reached)
+/// Whether the cluster has another history, or a revision below one that it has reached, as an old copy has. Waits until it answers.
+async fn is_replaced(
+    client: &Client,
+    history: Option<&str>,
+    range: &KeyRange,
+    reached: Option<i64>,
+) -> Result<bool, ClientError> {
+    let compare = async || {
+        let is_other = history.zip(history_id(client).await?).is_some_and(|(old, new)| old != new);
+        let header = client.get(Get::key(range.key.clone()).count_only()).await?.header;
+        Ok::<_, ClientError>(
+            is_other || header.zip(reached).is_some_and(|(now, reached)| now.revision < reached),
+        )
+    };
+    loop {
+        match compare().await {
+            Err(error) if error.is_transient() => sleep(RETRY_PAUSE).await,
+            compared => return compared,
+        }
+    }
 }
 
 /// Prints a line when the connection is lost and when it is back, so that users know why there are no events.

@@ -62,8 +62,15 @@ pub struct OtherTls {
 
 impl TlsOptions {
     /// `None` if no option asks for TLS.
-    pub fn settings(&self) -> Result<Option<Tls>, String> {
-        self.replaced_by(&OtherTls::default())
+    pub fn settings(&self, endpoints: &[String]) -> Result<Option<Tls>, String> {
+        let tls = self.replaced_by(&OtherTls::default())?;
+        // In a script, an unset variable leaves the flag empty.
+        let is_ca_empty = self.cacert.as_ref().is_some_and(|path| path.is_empty());
+        let follows_options = endpoints.iter().any(|endpoint| !endpoint.contains("://"));
+        if tls.is_none() && is_ca_empty && follows_options && self.insecure_transport.is_none() {
+            return Err("--cacert is empty; give it a file, or add --insecure-transport".to_owned());
+        }
+        Ok(tls)
     }
 
     /// The same, but each option that `other` has counts instead of the one here.
@@ -78,9 +85,6 @@ impl TlsOptions {
         let is_unverified = other.other_insecure_skip_tls_verify.or(self.insecure_skip_tls_verify);
         let is_unverified = is_set(is_unverified, "INSECURE_SKIP_TLS_VERIFY", false)?;
         let is_plain = other.other_insecure_transport.or(self.insecure_transport);
-        if self.cacert.as_ref().is_some_and(|path| path.is_empty()) && is_plain != Some(true) {
-            return Err("--cacert is empty; give it a file, or add --insecure-transport".to_owned());
-        }
         let is_plain = is_set(is_plain, "INSECURE_TRANSPORT", true)?;
         if is_plain && !is_unverified && ca.is_none() && certificate.is_none() && key.is_none() {
             return Ok(None);
@@ -134,7 +138,7 @@ mod tests {
     }
 
     fn settings(line: &str) -> Result<Option<Tls>, String> {
-        Line::try_parse_from(line.split(' ')).expect(line).tls.settings()
+        Line::try_parse_from(line.split(' ')).expect(line).tls.settings(&["n1:2379".to_owned()])
     }
 
     /// As for etcdctl.
@@ -170,6 +174,9 @@ mod tests {
     #[test]
     fn an_unset_variable_does_not_turn_tls_off() {
         assert!(settings("tenure --cacert=").expect_err("it is empty").starts_with("--cacert is empty"));
+        assert!(settings("tenure --cacert= --cert c.pem --key c.key").expect("TLS stays on").is_some());
+        let line = Line::parse_from(["tenure", "--cacert="]);
+        line.tls.settings(&["https://n1:2379".to_owned()]).expect("the scheme decides");
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! The basic commands on one server: keys, transactions, watches, alarms and benchmarks.
 
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
 use crate::harness::{
-    Endpoints, Process, SMALL_QUOTA, Server, Signal, TENURE, done, fill_store, free_address, free_store,
-    output_of, program, require_programs, send_signal, wait_for,
+    Endpoints, Process, Proxy, SMALL_QUOTA, Server, Signal, TENURE, done, fill_store, free_address,
+    free_store, output_of, program, require_programs, send_signal, wait_for,
 };
 
 fn stderr(output: &Output) -> String {
@@ -57,6 +58,27 @@ fn json_and_yaml_output_is_consistent_between_commands() {
         .expect("a file");
     let (yaml, _) = ask(0, &["txn", "-f", file.path().to_str().expect("text"), "-o", "yaml"]);
     assert!(yaml.contains("- get:\n") && yaml.contains("- del:\n") && !yaml.contains('!'), "{yaml}");
+}
+
+#[test]
+fn a_write_whose_response_is_lost_is_repeated_and_applied_once() {
+    let server = Server::start();
+    server.allow_keys("");
+    let proxy = Proxy::to(&server.endpoints());
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), r#"{"success": [{"put": {"key": "k", "value": "txn"}}]}"#).expect("a file");
+    let txn = ["txn", "-f", file.path().to_str().expect("text")];
+    let revision = || server.json(&["status"])[0]["revision"].as_i64().expect("a revision");
+    for write in [&["put", "k", "v"][..], &txn, &["del", "k"]] {
+        let before = revision();
+        proxy.delay_answers(Duration::from_millis(300));
+        let mut command = proxy.spawn(&[write, &["--command-timeout=60s", "--dial-timeout=60s"]].concat());
+        wait_for("it is applied", || revision() > before);
+        proxy.delay_answers(Duration::ZERO);
+        proxy.cut();
+        assert_eq!(command.wait().code(), Some(0), "{write:?}: {}", command.stderr.text());
+        assert_eq!(revision(), before + 1, "{write:?}");
+    }
 }
 
 #[test]

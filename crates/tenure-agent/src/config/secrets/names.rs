@@ -15,7 +15,7 @@ const STEMS: &[&str] = &[
     "令牌",
 ];
 
-/// These words make a `key` after them a secret.
+/// These words make a `key` or `tokens` after them a secret.
 const KEY_KINDS: &[&str] = &[
     "api",
     "app",
@@ -37,7 +37,11 @@ const KEY_KINDS: &[&str] = &[
     "account",
 ];
 
-const ENDINGS: &[&str] = &["token", "pwd", "authorization", "requirepass", "dbpass"];
+const ENDINGS: &[&str] =
+    &["token", "pwd", "authorization", "requirepass", "dbpass", "basicauth", "basic_auth", "basic-auth"];
+
+/// These can follow a key or an ending, as in `TOKEN_PROD`. So can a digit.
+const STAGES: &[&str] = &["prod", "production", "staging", "test", "dev", "live", "old", "new"];
 
 /// These count only if no letter precedes them, unlike in `bypass`.
 const WORDS: &[&str] = &["pass", "salt", "dsn", "sk", "pw", "pat"];
@@ -83,10 +87,18 @@ pub fn is_word(one: char) -> bool {
 fn before_secret(text: &str) -> impl Iterator<Item = &str> {
     let suffix = text.chars().rev().take(AFFIX_LEN_MAX).take_while(|one| is_word(*one) || *one == '-');
     let stems = (0..=suffix.count()).flat_map(move |len| without(&text[..text.len() - len], STEMS));
-    let keys = without(text, &["key", "keys"])
+    let keys = without_variant(text)
+        .flat_map(|text| without(text, &["key", "keys", "tokens"]))
         .flat_map(|rest| without(rest.strip_suffix(['_', '.', '-']).unwrap_or(rest), KEY_KINDS));
+    let endings = without_variant(text).flat_map(|text| without(text, ENDINGS));
     let words = without(text, WORDS).filter(|before| !ends_with_lowercase(before));
-    stems.chain(keys).chain(without(text, ENDINGS)).chain(words)
+    stems.chain(keys).chain(endings).chain(words)
+}
+
+/// The text as it is, and without a stage or a digit at its end.
+fn without_variant(text: &str) -> impl Iterator<Item = &str> {
+    let variants = without(text, STAGES).chain(text.strip_suffix(|one: char| one.is_ascii_digit()));
+    variants.map(|rest| rest.strip_suffix(['_', '-']).unwrap_or(rest)).chain([text])
 }
 
 fn without<'a>(text: &'a str, endings: &'static [&str]) -> impl Iterator<Item = &'a str> {

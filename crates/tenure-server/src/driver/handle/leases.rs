@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use tenure_replica::effect::Answer;
 use tenure_replica::input::{Consistency, Input, Read};
-use tenure_state::applied::Reply;
+use tenure_state::applied::{Reply, TxnReply};
 use tenure_state::caches::CachePrefix;
-use tenure_state::command::{Break, STRICT_FORMAT, Write};
+use tenure_state::command::{Break, ENQUEUE_FORMAT, STRICT_FORMAT, Txn, Valid, Write};
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::refusal::Refusal;
 
@@ -38,6 +38,14 @@ impl Handle {
         }
         let (header, not_found) = self.release(vec![id], String::new(), Vec::new()).await?;
         if not_found.is_empty() { Ok((header, ())) } else { Err(Refusal::LeaseNotFound.into()) }
+    }
+
+    /// Runs a transaction that joins a queue. Also returns whether waiting claims get markers, which needs a finished upgrade.
+    pub(crate) async fn enqueue(&self, txn: Valid<Txn>) -> Answered<(TxnReply, bool)> {
+        let marks = self.published_status().entry_format() >= ENQUEUE_FORMAT;
+        let write = if marks { Write::Enqueue(txn) } else { Write::Txn(txn) };
+        let (header, reply) = self.write(write, only!(Reply::Txn(reply) => (reply.revision, reply))).await?;
+        Ok((header, (reply, marks)))
     }
 
     /// Returns whether the claim existed.

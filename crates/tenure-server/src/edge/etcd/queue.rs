@@ -23,12 +23,13 @@ use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 use tenure_state::value::Value;
+use tenure_state::waiter::Marker;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::call_lease;
 use super::claim_txns::{created, delete, if_created, put, rewritten, unless, withdrawal};
-use super::waiting_call::Marker;
+use super::waiting_call;
 use crate::calls::caller::Caller;
 use crate::driver::handle::{self, Handle};
 use crate::edge::errors::Invalid;
@@ -48,8 +49,8 @@ pub(super) struct Claim {
     /// The revision that created the key: the fencing token.
     pub(super) token: Revision,
     undo: Option<Undo>,
-    /// A late withdrawal is possible: another call has created the key, or a grant of its marker may still be on its way.
-    needs_rewrite: bool,
+    /// Another call has created the key, so its withdrawal may still be on its way.
+    is_adopted: bool,
     /// The claim may have a marker.
     is_marked: bool,
     is_alone: bool,
@@ -125,11 +126,11 @@ impl Claim {
             success: vec![put(&key, lease, value.clone()), first_two.clone()],
             failure: vec![Op::Range(Range::plain(KeyRange::One(key.clone()))), first_two],
         };
-        let entered = ctx.handle.txn(valid(txn)?).await;
+        let entered = ctx.handle.enqueue(valid(txn)?).await;
         if is_own && entered.is_err() {
             tokio::spawn(handle::after_call(Undo::Lease(lease).run(ctx.handle.clone(), Arc::clone(&caller))));
         }
-        let (header, reply) = entered.map_err(failed)?;
+        let (header, (reply, marks)) = entered.map_err(failed)?;
         let is_new = reply.succeeded;
         let (token, known) = if is_new { (reply.revision, None) } else { existing(&reply) };
         let undo = match (is_own, is_new) {
@@ -149,8 +150,8 @@ impl Claim {
             lease,
             token,
             undo,
-            needs_rewrite: is_adopted,
-            is_marked: is_adopted,
+            is_adopted,
+            is_marked: is_adopted || (marks && !is_alone),
             is_alone,
             header,
         };
@@ -167,14 +168,10 @@ impl Claim {
             self.unmark().await?;
         }
         self.undo = None;
-        if self.needs_rewrite { self.rewrite(header).await } else { Ok(header) }
+        if self.is_adopted { self.rewrite(header).await } else { Ok(header) }
     }
 
-    async fn wait_in_queue(&mut self) -> Result<Header, Status> {
-        // Only the call that has created the key knows that no client holds the lock with it.
-        if !self.is_marked && self.ctx.handle.can_release() {
-            self.mark().await;
-        }
+    async fn wait_in_queue(&self) -> Result<Header, Status> {
         let first = async {
             match self.undo {
                 Some(Undo::Lease(own)) => call_lease::renew_during(&self.ctx.handle, own, self.first()).await,
@@ -184,7 +181,7 @@ impl Claim {
         tokio::select! {
             biased;
             first = first => first,
-            never = self.marker().keep_alive(&self.ctx.handle) => match never {},
+            never = waiting_call::keep_alive(&self.ctx.handle, self.marker()) => match never {},
         }
     }
 
@@ -192,19 +189,10 @@ impl Claim {
         Marker { lease: self.lease, token: self.token }
     }
 
-    /// If the marker is refused, for example by a full store, the call waits without it.
-    async fn mark(&mut self) {
-        self.is_marked = true;
-        while self.marker().grant(&self.ctx.handle).await.is_err_and(is_transient) {
-            self.needs_rewrite = true;
-            sleep(PAUSE).await;
-        }
-    }
-
     /// Revokes the marker. Fails if the leader has withdrawn the claim before that.
     async fn unmark(&mut self) -> Result<(), Status> {
         loop {
-            match self.marker().revoke(&self.ctx.handle).await {
+            match waiting_call::revoke(&self.ctx.handle, self.marker()).await {
                 Ok(()) => break,
                 Err(failure) if is_transient(failure) => sleep(PAUSE).await,
                 Err(failure) => return Err(failed(failure)),
@@ -321,7 +309,7 @@ impl Drop for Claim {
                 undone.await;
                 if let Some(marker) = marker {
                     // If this fails, the leader revokes it.
-                    let _ = marker.revoke(&handle).await;
+                    let _ = waiting_call::revoke(&handle, marker).await;
                 }
             }));
         }

@@ -185,6 +185,7 @@ impl Model {
                 let decided = self.decide(txn, &mut Vec::new())?;
                 Reply::Txn(self.execute(&decided, &mut work))
             }
+            Write::Enqueue(_) => unreachable!("the model gets no such writes"),
             Write::Compact { revision, .. } => {
                 if revision.0 <= self.compacted {
                     return Err(Refusal::Compacted);

@@ -57,7 +57,7 @@ impl Model {
         match write {
             Write::Put(put) => self.may_put(permissions, put),
             Write::DeleteRange(delete) => may_delete(permissions, delete),
-            Write::Txn(txn) => self.may_txn(permissions, txn),
+            Write::Txn(txn) | Write::Enqueue(txn) => self.may_txn(permissions, txn),
             Write::Grant(terms) => may_grant(terms),
             Write::GrantAll(leases) => leases
                 .iter()
