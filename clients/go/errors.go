@@ -196,9 +196,10 @@ func isOutOfDate(err error) bool {
 // isFinalRefusal says whether a typed error holds for all attempts of a write with an ID. A refused login or permission gets no
 // receipt, so it says nothing about the other attempts. Nor does an invalid request: each member has its own limits.
 func isFinalRefusal(err error) bool {
-	return isLeaseNotFound(err) || errors.Is(err, ErrStoreFull) || isLockWait(err)
+	return isLeaseNotFound(err) || errors.Is(err, ErrStoreFull)
 }
 
+// isLockWait says whether a write was refused because locks wait after a restore. This refusal gets no receipt either.
 func isLockWait(err error) bool {
 	locked, isLocked := errors.AsType[*LockedError](err)
 	return isLocked && locked.lockWait != ""

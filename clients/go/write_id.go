@@ -64,7 +64,7 @@ func (w *writeWithID[T]) send(ctx context.Context) (none T, _ error) {
 		if isOutOfDate(err) {
 			c.forgetReceipts()
 		}
-		if isOutOfDate(err) || errors.Is(err, ErrPermission) || errors.Is(err, ErrInvalid) {
+		if isOutOfDate(err) || errors.Is(err, ErrPermission) || errors.Is(err, ErrInvalid) || isLockWait(err) {
 			// In a slow cluster, the other attempts are about to be refused too.
 			for limit := now() + repeatAfter; !w.pendingAttempts.isSettled() && now() < limit && sleep(ctx, retryPause); {
 			}
@@ -91,7 +91,7 @@ func (w *writeWithID[T]) sendAs(ctx context.Context, id string) (T, error) {
 	write := tracked(w.pendingAttempts, func(ctx context.Context, m *member) (T, error) {
 		value, err := w.attempt(context.WithValue(ctx, writeIDKey{}, id), m)
 		// A proxy's own errors, such as HTTP 408, have the code Unknown.
-		if err == nil || code(err) == codes.Unknown && !isUnanswered(err) && !isDeclined(err) {
+		if err == nil || code(err) == codes.Unknown && !isUnanswered(err) && !isDeclined(err) && !isLockWait(err) {
 			w.mayHaveSucceeded.Store(true)
 		}
 		return value, err

@@ -126,6 +126,19 @@ func TestTheWritesOfRecipesSurviveLostAnswersAndLateDuplicates(t *testing.T) {
 	equal(t, must(admin.Get(ctx, "k"))(t).Header.Revision, before)
 }
 
+func TestTheWaitAfterARestoreCountsAsAHeldLock(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	client := c.connect(aroundCall(func(a attempt) error {
+		if a.is("Grant") {
+			return status.Error(codes.Unavailable, "tenure: no new locks for another 9s")
+		}
+		return a.send()
+	}))
+	_, err := client.Grant(ctx, tenure.Spec{TTL: time.Minute, Resource: "r"})
+	equal(t, errors.Is(err, tenure.ErrLocked), true)
+	equal(t, errors.Is(err, tenure.ErrUnavailable), false)
+}
+
 func TestTheDeadlineOfARepeatedGrantCountsFromItsFirstAttempt(t *testing.T) {
 	c, _, ctx := start(t, 1)
 	var first atomic.Pointer[time.Time]

@@ -14,8 +14,7 @@ use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
 use crate::caches::PrefixSet;
 use crate::command::{
-    AuthChange, BOUNDED_FORMAT, Command, Entry, LEASES_FORMAT, LeaseStep, LeaseTerms, Put, RESERVED_FORMAT,
-    Renewal, Write,
+    AuthChange, BOUNDED_FORMAT, Command, Entry, LeaseStep, LeaseTerms, Put, RESERVED_FORMAT, Renewal, Write,
 };
 use crate::effort::Effort;
 use crate::ending::{Due, Ending};
@@ -289,11 +288,11 @@ impl State {
                     let reason = "the cluster continues from one member".into();
                     return self.begin_end(caches, EndCause::Revoked { reason }, AfterTrees::Jump, draft);
                 }
-                Reply::Nothing
+                return self.end_markers(draft);
             }
             Command::WaitForHolders => {
                 self.begin_lock_wait();
-                Reply::Nothing
+                return self.end_markers(draft);
             }
             &Command::UseFormat { format, history_id } => {
                 return self.work_on(Work::Format { format, history_id, at }, draft);
@@ -451,30 +450,11 @@ impl State {
         Ok(Reply::Auth { revision: self.mvcc.revision() })
     }
 
-    fn apply_renewal(
-        &mut self,
-        renewal: &Renewal,
-        protected: &[LeaseId],
-        at: Nanos,
-        draft: &mut Draft,
-    ) -> Reply {
-        let mut rows = Vec::new();
-        let differing = self.leases.with_other_ttl(renewal);
-        let renewed = self.leases.renew_protecting(renewal, protected, at, &mut rows);
-        draft.changes.extend(rows.into_iter().map(Change::Lease));
-        let ttl_changes = differing.difference(&self.leases.with_other_ttl(renewal)).copied().collect();
-        Reply::Renewed { renewed, ttl_changes, revision: draft.revision() }
-    }
-
-    fn apply_take_over(&mut self, grace: Nanos, draft: &mut Draft) -> Reply {
-        if self.format >= LEASES_FORMAT {
-            self.led_since = self.leases.clock();
-        }
-        self.renew_known_locks(draft);
-        let mut rows = Vec::new();
-        self.leases.take_over(grace, &mut rows);
-        draft.changes.extend(rows.into_iter().map(Change::Lease));
-        Reply::TakeOver
+    /// Does nothing unless locks wait, because only then can the cluster have lost the end of a marker.
+    fn end_markers(&mut self, draft: &mut Draft) -> Result<WorkResult, Refusal> {
+        let markers = self.locks_wait_until.map(|_| self.markers()).unwrap_or_default();
+        let reason = "the cluster was restored".into();
+        self.begin_end(markers, EndCause::Revoked { reason }, AfterTrees::Jump, draft)
     }
 
     fn begin_revoke(&mut self, id: LeaseId, draft: &mut Draft) -> Result<WorkResult, Refusal> {

@@ -43,6 +43,7 @@ mod memory;
 mod mvcc;
 mod permission;
 mod quota;
+mod renew;
 mod spans;
 mod stats;
 mod write;

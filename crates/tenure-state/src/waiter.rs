@@ -62,6 +62,13 @@ impl State {
         }
     }
 
+    /// A restore and a forced recovery end these. The old cluster may have given the lock to the waiter, which then must keep its claim.
+    pub(crate) fn markers(&self) -> Vec<LeaseId> {
+        let mut ids = self.leases.list();
+        ids.retain(|id| self.leases.terms(*id).and_then(Marker::of).is_some());
+        ids
+    }
+
     /// Whether a new key is a claim in a queue that has other keys.
     fn is_waiting(&self, record: &Record, now: Revision) -> bool {
         resource_of(&record.key, record.lease).is_some_and(|resource| {

@@ -25,7 +25,7 @@ use tenure_replica::row::{self, Head, RowKey};
 use tenure_replica::wal::Origin;
 use tenure_state::State;
 use tenure_state::applied::{AuthRow, Change, TimelineHead};
-use tenure_state::command::{HISTORY_FORMAT, TIMELINE_FORMAT};
+use tenure_state::command::{ENQUEUE_FORMAT, HISTORY_FORMAT, TIMELINE_FORMAT};
 use tenure_state::ids::Revision;
 use tenure_state::jump::{Jump, REVISION_LIMIT, WITHOUT_CLOCK};
 use tenure_state::record_check::Tally;
@@ -324,6 +324,9 @@ pub(crate) fn create(
     *meta.timeline = TimelineHead::default();
     if kind.label().had_timeline {
         meta.format = meta.format.max(TIMELINE_FORMAT);
+    }
+    if kind.label().had_markers {
+        meta.format = meta.format.max(ENQUEUE_FORMAT);
     }
     // Rows are written in the order of their keys, and users, roles and receipts come after the members.
     let auth = state.auth();

@@ -9,6 +9,7 @@ use tenure_state::ids::HistoryId;
 
 const HISTORY_ID: u64 = u64::from_le_bytes(*b"history:");
 const TIMELINE: u64 = u64::from_le_bytes(*b"timeline");
+const ENQUEUE: u64 = u64::from_le_bytes(*b"enqueue:");
 const POSSIBLY_STALE: u64 = u64::from_le_bytes(*b"isstale:");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub struct Label {
     pub is_possibly_stale: bool,
     /// The cluster recorded a timeline, so a restored one does too, even if it holds the formats.
     pub had_timeline: bool,
+    /// The same for the markers of waiting calls.
+    pub had_markers: bool,
 }
 
 impl Label {
@@ -29,6 +32,7 @@ impl Label {
             history_id: value(HISTORY_ID).map(HistoryId),
             is_possibly_stale: value(POSSIBLY_STALE).is_some(),
             had_timeline: value(TIMELINE).is_some(),
+            had_markers: value(ENQUEUE).is_some(),
         }
     }
 
@@ -37,6 +41,7 @@ impl Label {
             self.history_id.map(|id| [HISTORY_ID, id.0]),
             self.is_possibly_stale.then_some([POSSIBLY_STALE, 1]),
             self.had_timeline.then_some([TIMELINE, 1]),
+            self.had_markers.then_some([ENQUEUE, 1]),
         ];
         Membership { learners_next: pairs.into_iter().flatten().flatten().collect(), ..membership }
     }

@@ -79,7 +79,7 @@ impl Global {
     pub fn two_clients(&self, endpoints: [&[String]; 2], other: &Other) -> Result<[Client; 2]> {
         let request_timeout = self.command_timeout().map_err(Failure::Usage)?;
         let first = self.client_without_login(endpoints[0], request_timeout)?;
-        let tls = self.tls.replaced_by(&other.tls).map_err(Failure::Usage)?;
+        let tls = self.tls.replaced_by(&other.tls, endpoints[1]).map_err(Failure::Usage)?;
         let second = self.client_with_tls(endpoints[1], request_timeout, tls)?;
         let login = self.login.login()?;
         let other_login = other.login.login(&self.login, login.as_ref())?;

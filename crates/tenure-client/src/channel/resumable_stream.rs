@@ -293,10 +293,15 @@ impl<P: Position> ResumableStream<P> {
             return Err(error);
         }
         if self.began_once {
+            // A failure to reconnect can name the cause, such as a revoked certificate.
+            let is_cause = matches!(error, ClientError::Connect { .. });
             self.outage.send_if_modified(|outage| {
-                let is_first = outage.is_none();
-                outage.get_or_insert_with(|| error.to_string());
-                is_first
+                let why = error.to_string();
+                let is_new = outage.as_ref().is_none_or(|old| is_cause && *old != why);
+                if is_new {
+                    *outage = Some(why);
+                }
+                is_new
             });
         }
         log!(debug, %error, "the watch continues on a new connection");

@@ -411,8 +411,8 @@ fn a_comparison_of_a_lease_in_an_entry_of_an_older_version_has_no_stamp() {
 #[test]
 fn an_entry_of_a_newer_format_is_refused_by_name() {
     let mut data = Proposal::new(Command::Nothing).encode().to_vec();
-    data[0] = 10;
-    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(10)));
+    data[0] = ENQUEUE + 1;
+    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(11)));
 }
 
 /// Older versions would fail to apply them. They can forward them, so a leader must not take them either.

@@ -17,4 +17,5 @@ mod scripts;
 mod store;
 mod timeline;
 mod txn_check;
+mod waiters;
 mod work;

@@ -330,16 +330,19 @@ fn history_ids_decide_what_a_backup_continues_and_in_doubt_it_continues_nothing(
 }
 
 #[test]
-fn a_restored_cluster_begins_a_new_timeline() {
-    let dir = tempfile::tempdir().expect("a place for temporary files");
-    let path = dir.path().join("backup");
-    let root = dir.path().join("restored");
-    let label = Label { history_id: Some(HistoryId(7)), had_timeline: true, ..Label::default() };
-    let meta = Meta { applied: 77, format: STRICT_FORMAT, ..State::new().meta() };
-    std::fs::write(&path, labelled(label, meta, &[Change::Member(named("old", 0xa1))])).expect("a file");
-    restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
-    let Recovered { state, .. } = open(&root);
-    assert_eq!((state.format(), state.last_event()), (TIMELINE_FORMAT, 0));
+fn a_restored_cluster_keeps_its_format_and_begins_a_new_timeline() {
+    for (had_markers, format) in [(false, TIMELINE_FORMAT), (true, ENQUEUE_FORMAT)] {
+        let dir = tempfile::tempdir().expect("a place for temporary files");
+        let path = dir.path().join("backup");
+        let root = dir.path().join("restored");
+        let label =
+            Label { history_id: Some(HistoryId(7)), had_timeline: true, had_markers, ..Label::default() };
+        let meta = Meta { applied: 77, format: STRICT_FORMAT, ..State::new().meta() };
+        std::fs::write(&path, labelled(label, meta, &[Change::Member(named("old", 0xa1))])).expect("a file");
+        restore(&path, &root, new_member(0xc2, 0xb1), BUMP).expect("it is good");
+        let Recovered { state, .. } = open(&root);
+        assert_eq!((state.format(), state.last_event()), (format, 0));
+    }
 }
 
 #[test]
@@ -347,7 +350,7 @@ fn a_label_is_reported_but_not_restored() {
     let dir = tempfile::tempdir().expect("a place for temporary files");
     let path = dir.path().join("backup");
     let root = dir.path().join("restored");
-    let label = Label { history_id: Some(HistoryId(7)), is_possibly_stale: true, had_timeline: false };
+    let label = Label { history_id: Some(HistoryId(7)), is_possibly_stale: true, ..Label::default() };
     let meta = Meta { applied: 77, format: STRICT_FORMAT, ..State::new().meta() };
     let backup = labelled(label, meta, &[Change::Member(named("old", 0xa1))]);
     assert_eq!(Position::at_start(&backup).map(|position| position.label), Some(label));

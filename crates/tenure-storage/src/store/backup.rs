@@ -2,7 +2,7 @@
 //! in a [`Label`]. So a backup needs no newer format, and the backup jobs of older versions can still verify it.
 
 use tenure_replica::row::{self, Row, RowKey};
-use tenure_state::command::{STRICT_FORMAT, TIMELINE_FORMAT};
+use tenure_state::command::{ENQUEUE_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT};
 
 use super::{Store, StoreError};
 use crate::label::Label;
@@ -37,6 +37,7 @@ fn adjusted(key: &[u8], value: &[u8], omitted_count: u64, label: &mut Label) -> 
         Row::Head(mut head) => {
             head.row_count = head.row_count.checked_sub(omitted_count)?;
             label.had_timeline = head.meta.format >= TIMELINE_FORMAT;
+            label.had_markers = head.meta.format >= ENQUEUE_FORMAT;
             head.meta.format = head.meta.format.min(STRICT_FORMAT);
             // A restore decides anew how long locks wait.
             head.meta.locks_wait_until = None;

@@ -134,7 +134,7 @@ fn a_retry_keeps_its_place_and_then_its_lock() {
         let other = Caller::at(&cluster, followers[0], None).await;
         line_up(&Caller::at(&cluster, followers[1], None).await, &other).await;
         cluster.kill(followers[1]);
-        sleep(5 * SECOND).await;
+        sleep(6 * SECOND).await;
         let retry = other.lock(2).await;
         let admin = cluster.admin();
         sleep(60 * SECOND).await;

@@ -1,6 +1,6 @@
 //! `tenure watch`: prints changes of keys as they happen.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Result, bail};
 use tenure_client::{Client, ClientError, Filter, Get, KeyRange, Notice, Watch};
@@ -111,14 +111,15 @@ async fn is_replaced(
 /// Prints a line when the connection is lost and when it is back, so that users know why there are no events.
 pub struct Outages {
     told: Receiver<Option<String>>,
-    is_lost: bool,
+    /// The reasons that were printed since the connection was lost.
+    reasons: BTreeSet<String>,
     /// The line when it is back.
     back: &'static str,
 }
 
 impl Outages {
     pub fn new(told: Receiver<Option<String>>, back: &'static str) -> Outages {
-        Outages { told, is_lost: false, back }
+        Outages { told, reasons: BTreeSet::new(), back }
     }
 
     pub async fn changed(&mut self) {
@@ -130,17 +131,22 @@ impl Outages {
     }
 
     fn is_back(&self) -> bool {
-        self.is_lost && self.told.borrow().is_none()
+        !self.reasons.is_empty() && self.told.borrow().is_none()
     }
 
     pub fn tell(&mut self) {
+        let was_lost = !self.reasons.is_empty();
         match &*self.told.borrow_and_update() {
-            Some(why) if !self.is_lost => print::warn(&format!("lost the connection ({why}); reconnecting")),
-            None if self.is_lost => print::note(self.back),
+            Some(why) if !self.reasons.insert(why.clone()) => {}
+            Some(why) if was_lost => print::warn(&format!("still reconnecting: {why}")),
+            Some(why) => print::warn(&format!("lost the connection ({why}); reconnecting")),
+            None if was_lost => {
+                print::note(self.back);
+                self.reasons.clear();
+            }
             // Lost and back since the last check.
-            _ => return,
+            None => {}
         }
-        self.is_lost = !self.is_lost;
     }
 }
 

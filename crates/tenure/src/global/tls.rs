@@ -63,18 +63,11 @@ pub struct OtherTls {
 impl TlsOptions {
     /// `None` if no option asks for TLS.
     pub fn settings(&self, endpoints: &[String]) -> Result<Option<Tls>, String> {
-        let tls = self.replaced_by(&OtherTls::default())?;
-        // In a script, an unset variable leaves the flag empty.
-        let is_ca_empty = self.cacert.as_ref().is_some_and(|path| path.is_empty());
-        let follows_options = endpoints.iter().any(|endpoint| !endpoint.contains("://"));
-        if tls.is_none() && is_ca_empty && follows_options && self.insecure_transport.is_none() {
-            return Err("--cacert is empty; give it a file, or add --insecure-transport".to_owned());
-        }
-        Ok(tls)
+        self.replaced_by(&OtherTls::default(), endpoints)
     }
 
     /// The same, but each option that `other` has counts instead of the one here.
-    pub fn replaced_by(&self, other: &OtherTls) -> Result<Option<Tls>, String> {
+    pub fn replaced_by(&self, other: &OtherTls, endpoints: &[String]) -> Result<Option<Tls>, String> {
         let file = |name: &str, own: &Option<OsString>, other: &Option<OsString>, variables| match other {
             Some(path) => file(&format!("--other-{name}"), Some(path), variables),
             None => file(&format!("--{name}"), own.as_ref(), variables),
@@ -84,9 +77,15 @@ impl TlsOptions {
         let key = file("key", &self.key, &other.other_key, ["TENURE_CERT_KEY", "ETCDCTL_KEY"]);
         let is_unverified = other.other_insecure_skip_tls_verify.or(self.insecure_skip_tls_verify);
         let is_unverified = is_set(is_unverified, "INSECURE_SKIP_TLS_VERIFY", false)?;
-        let is_plain = other.other_insecure_transport.or(self.insecure_transport);
-        let is_plain = is_set(is_plain, "INSECURE_TRANSPORT", true)?;
+        let asks_for_plain = other.other_insecure_transport.or(self.insecure_transport);
+        let is_plain = is_set(asks_for_plain, "INSECURE_TRANSPORT", true)?;
         if is_plain && !is_unverified && ca.is_none() && certificate.is_none() && key.is_none() {
+            // In a script, an unset variable leaves the flag empty.
+            let is_ca_empty = self.cacert.as_ref().is_some_and(|path| path.is_empty());
+            let follows_options = endpoints.iter().any(|endpoint| !endpoint.contains("://"));
+            if is_ca_empty && follows_options && asks_for_plain.is_none() {
+                return Err("--cacert is empty; give it a file, or add --insecure-transport".to_owned());
+            }
             return Ok(None);
         }
         let mut tls = Tls::default();

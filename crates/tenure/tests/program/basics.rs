@@ -68,7 +68,7 @@ fn a_write_whose_response_is_lost_is_repeated_and_applied_once() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), r#"{"success": [{"put": {"key": "k", "value": "txn"}}]}"#).expect("a file");
     let txn = ["txn", "-f", file.path().to_str().expect("text")];
-    let revision = || server.json(&["status"])[0]["revision"].as_i64().expect("a revision");
+    let revision = || server.json(&["get", "-p", "k"])["header"]["revision"].as_i64().expect("a revision");
     for write in [&["put", "k", "v"][..], &txn, &["del", "k"]] {
         let before = revision();
         proxy.delay_answers(Duration::from_millis(300));

@@ -334,6 +334,7 @@ fn a_watch_says_once_that_its_server_is_lost_and_once_that_it_is_back() {
     server.process.wait();
     let line = watch.stderr.line();
     assert!(line.starts_with("lost the connection (") && line.ends_with("); reconnecting"), "{line}");
+    while !watch.stderr.line().contains("Connection refused") {}
     let _server = Dev::start_at(&address, &["--data-dir", path]);
     assert_eq!(watch.stderr.line(), "reconnected; no events were missed");
     address.done(&["put", "k", "w"]);

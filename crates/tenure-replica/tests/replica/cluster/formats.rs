@@ -255,7 +255,7 @@ fn a_member_that_has_not_connected_counts_as_one_of_the_oldest_version_that_can(
     cluster.kill(MemberId(3));
     let leader = cluster.leader();
     assert!(cluster.write(leader, grant_all(7)).is_ok());
-    assert_switched(&mut cluster);
+    assert_eq!(switches(&cluster, leader), [formats::PEER_MIN]);
 }
 
 #[test]

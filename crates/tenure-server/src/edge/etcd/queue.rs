@@ -181,7 +181,7 @@ impl Claim {
         tokio::select! {
             biased;
             first = first => first,
-            never = waiting_call::keep_alive(&self.ctx.handle, self.marker()) => match never {},
+            never = waiting_call::keep_alive(&self.ctx.handle, self.marker(), self.is_adopted) => match never {},
         }
     }
 

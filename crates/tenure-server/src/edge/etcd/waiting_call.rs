@@ -25,16 +25,19 @@ use super::claim_txns::{unless, withdrawal};
 use crate::driver::handle::Handle;
 
 const RENEW_EVERY: Duration = Duration::from_secs(2);
-/// A client that repeats its call within this time keeps its place.
+/// It counts from the last renewal, which can be 3 s before the crash. The retry then needs up to a second to renew.
 const ABANDONED_AFTER: Nanos = Nanos::from_secs(10);
 const PAGE_LEN: usize = 1000;
 
-/// Renews the marker until it is dropped.
-pub(super) async fn keep_alive(handle: &Handle, marker: Marker) -> Infallible {
-    loop {
+/// Renews the marker until it is dropped. That of an adopted claim can be about to count as abandoned.
+pub(super) async fn keep_alive(handle: &Handle, marker: Marker, is_adopted: bool) -> Infallible {
+    if !is_adopted {
         sleep(RENEW_EVERY).await;
+    }
+    loop {
         // If renewals keep failing, the leader deletes the claim, and the waiter notices that.
         let _ = handle.renew(vec![marker.id()], Pace::Stated { delay_max: Nanos::from_secs(1) }).await;
+        sleep(RENEW_EVERY).await;
     }
 }
 

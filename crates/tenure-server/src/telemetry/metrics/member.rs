@@ -163,7 +163,7 @@ fn consensus(out: &mut Exposition, status: &Status) {
     let formats: Vec<_> = formats.iter().map(|(member, format)| ([("Member", &**member)], *format)).collect();
     out.gauges(
         "tenure_entry_format",
-        "On the leader: newest log entry format that each member supports, 1 for members that are not connected.",
+        "On the leader: newest log entry format that each member supports, 11 for members that are not connected.",
         formats.iter().map(|(labels, format)| (&labels[..], *format)),
     );
     out.gauge(

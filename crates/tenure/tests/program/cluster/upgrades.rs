@@ -19,12 +19,11 @@ fn with_oldest_format(version: Version) -> Version {
 }
 
 fn upgrade_and_downgrade(cluster: &mut Cluster) {
-    let (old, new) = (old(), Version::current());
+    let (old, held, new) = (old(), holding(), Version::current());
     let upgrade_and_back = [(0, &new), (1, &new), (1, &old), (0, &old)];
+    let hold_and_back = [(2, &held), (0, &held), (1, &held), (0, &old), (1, &old), (2, &old)];
     let upgrade = [(2, &new), (0, &new), (1, &new)];
-    // Both versions have the same formats.
-    let downgrade = [(0, &old), (1, &old), (2, &old)];
-    for (at, version) in upgrade_and_back.into_iter().chain(upgrade).chain(downgrade) {
+    for (at, version) in upgrade_and_back.into_iter().chain(hold_and_back).chain(upgrade) {
         cluster.change(at, version);
         cluster.leader();
         sleep(STEP_PAUSE);
@@ -33,6 +32,7 @@ fn upgrade_and_downgrade(cluster: &mut Cluster) {
             assert!(!log.contains("this version does not support"), "{log}");
         }
     }
+    wait_for("the upgrade has finished", || cluster.run(&FINISH).1.starts_with("nothing to finish"));
 }
 
 #[test]
