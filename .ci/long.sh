@@ -92,7 +92,6 @@ stage_spring() {
 }
 stage_discovery() {
 	programs discovery nginx resolvers
-	programs discovery resolvers --like-consul
 }
 stage_openapi() { programs openapi; }
 stage_mesh() {
@@ -100,18 +99,17 @@ stage_mesh() {
 	programs envoy ext_authz xds_bootstrap grpc_xds
 }
 
-# Programs that need `tenure agent --like-consul`. Consul first, then Tenure.
+# Programs that use Consul as a registry. Consul first, then Tenure.
 stage_registry() {
 	local suites=(nomad rabbitmq haproxy prometheus)
 	programs "${suites[@]}" --registry consul
 	programs "${suites[@]}"
 }
 
-# Consul first, then Tenure with and without --like-consul. The gate has already run `py_consul` and `differences` without it.
+# Consul first, then Tenure. The gate has already run `py_consul`, `differences` and `catalog_reads` with Tenure.
 stage_consul() {
 	local suites=(go_consul consul_command vault consul_template npm_consul)
 	programs py_consul differences catalog_reads "${suites[@]}" --registry consul
-	programs py_consul differences catalog_reads "${suites[@]}" --like-consul
 	programs "${suites[@]}"
 }
 

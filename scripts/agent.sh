@@ -4,18 +4,11 @@
 #
 #   scripts/agent.sh                                       10,000 instances in 1,000 services
 #   scripts/agent.sh -kv                                   only KV reads, KV writes and lock handovers
-#   scripts/agent.sh --like-consul [OPTION…]               starts the agent with this flag
 #   scripts/agent.sh -services 20 -waiters 50 -round 1s    a short trial; -help lists all options
 #
 # Needs Linux and Go, and micromamba unless CONSUL_BIN is set. TENURE_BIN chooses the program, as for bench.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-
-agent_flags=()
-if [ "${1:-}" = --like-consul ]; then
-	agent_flags=("$1")
-	shift
-fi
 
 work="$(mktemp -d)" pids=()
 trap '[ ${#pids[@]} = 0 ] || kill "${pids[@]}"; wait; rm -rf "$work"' EXIT
@@ -47,7 +40,7 @@ start server "127.0.0.1:$client/health" "$tenure" serve --data-dir "$work/server
 	--listen-peer-urls "http://127.0.0.1:$peer" --initial-advertise-peer-urls "http://127.0.0.1:$peer" \
 	--initial-cluster "default=http://127.0.0.1:$peer"
 start agent "127.0.0.1:$http/health" "$tenure" agent --endpoints "127.0.0.1:$client" --state-dir "$work/agent" \
-	--listen "127.0.0.1:$http" --dns "127.0.0.1:$dns" --node node-1 "${agent_flags[@]}"
+	--listen "127.0.0.1:$http" --dns "127.0.0.1:$dns" --node node-1
 # With -dev, Consul would write nothing to disk.
 start consul "127.0.0.1:$consul_http/v1/status/leader" "$consul" agent -server -bootstrap -data-dir "$work/consul" \
 	-bind 127.0.0.1 -http-port "$consul_http" -dns-port "$consul_dns" -server-port "$raft" -serf-lan-port "$gossip" \

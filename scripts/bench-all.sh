@@ -17,7 +17,7 @@ parts=(server memory agent xds envoy console events go python java spring sessio
 
 part_server() { scripts/bench.sh --results "$results/server" --docs; }
 part_memory() { PATH="$(dirname "$ETCD_BIN"):$PATH" scripts/isolated.sh scripts/memory.sh; }
-part_agent() { scripts/agent.sh --like-consul; }
+part_agent() { scripts/agent.sh; }
 part_xds() { scripts/xds.sh; }
 part_envoy() { scripts/envoy.sh; }
 part_console() { scripts/console.sh bench --rounds 3 --seconds 4 --writes 5; }

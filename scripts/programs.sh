@@ -10,7 +10,6 @@ usage() {
 		  SUITE              a file compat/programs/test_SUITE.py (default: all)
 		  --server etcd      test etcd instead of Tenure, to see whether an expectation is right
 		  --registry consul  test Consul instead of Tenure's agent
-		  --like-consul      start Tenure's agents with this flag
 		  other options      are passed to pytest, such as -k NAME
 
 		environment:

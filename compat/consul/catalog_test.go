@@ -112,13 +112,8 @@ func TestCatalogTakesTheReportsOfAMonitor(t *testing.T) {
 	}
 	checks, _, err := client.Health().State(api.HealthAny, &api.QueryOptions{NodeMeta: map[string]string{"external-node": "partner"}})
 	check(t, err)
-	update, reap := api.CheckCAS, api.NodeDeleteCAS
-	// Without --like-consul, rows have no indexes.
-	if checks[0].ModifyIndex == 0 {
-		update, reap = api.CheckSet, api.NodeDelete
-	}
 	checks[0].Status = api.HealthPassing
-	run(true, &api.TxnOp{Check: &api.CheckTxnOp{Verb: update, Check: *checks[0]}})
+	run(true, &api.TxnOp{Check: &api.CheckTxnOp{Verb: api.CheckCAS, Check: *checks[0]}})
 	await(t, client, "partner", api.HealthPassing)
 
 	// A key records since when the node has not answered pings.
@@ -144,7 +139,7 @@ func TestCatalogTakesTheReportsOfAMonitor(t *testing.T) {
 	index = run(true, since(api.KVSet, 0), ping(api.HealthPassing))[0].KV.ModifyIndex
 	run(false, since(api.KVDeleteCAS, index), remove(api.NodeDeleteCAS, 1))
 	equal(t, get(t, client, key).ModifyIndex, index)
-	equal(t, len(run(true, since(api.KVDeleteCAS, index), remove(reap, catalogNode(t, client, "partner").Node.ModifyIndex))), 0)
+	equal(t, len(run(true, since(api.KVDeleteCAS, index), remove(api.NodeDeleteCAS, catalogNode(t, client, "partner").Node.ModifyIndex))), 0)
 	await(t, client, "partner")
 	equal(t, get(t, client, key), nil)
 }

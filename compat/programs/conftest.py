@@ -20,7 +20,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--previous", type=Path, help="the tenure program of the previous version")
     parser.addoption("--server", choices=["tenure", "etcd"], default="tenure", help="the server to test")
     parser.addoption("--registry", choices=["tenure", "consul"], default="tenure", help="the agent to test")
-    parser.addoption("--like-consul", action="store_true", help="start Tenure's agents with this flag")
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -94,8 +93,7 @@ def tenure(request: pytest.FixtureRequest, processes: Processes, tenure_as_etcd:
     """For tests of features that Consul lacks."""
     if request.config.getoption("registry") == "consul":
         pytest.skip("Consul lacks this feature")
-    is_like_consul = bool(request.config.getoption("like_consul") or request.node.get_closest_marker("like_consul"))
-    return Tenure(processes, tenure_as_etcd, is_like_consul=is_like_consul)
+    return Tenure(processes, tenure_as_etcd)
 
 
 @pytest.fixture

@@ -50,9 +50,6 @@ class Settings:
 class Registry(ABC):
     """A cluster and its agents."""
 
-    # False only for Tenure without --like-consul.
-    is_like_consul = True
-
     def __init__(self, processes: Processes) -> None:
         self.processes = processes
         self._numbers = itertools.count(1)
@@ -82,11 +79,7 @@ class Registry(ABC):
 
     @abstractmethod
     def pick(self, *, consul: T, tenure: T) -> T:
-        """Chooses between the expectations of a difference that remains with --like-consul."""
-
-    def pick_by_flag(self, *, consul: T, without_flag: T) -> T:
-        """Chooses between the expectations of a difference that --like-consul removes."""
-        return consul if self.is_like_consul else without_flag
+        """Chooses between the expectations of a difference from Consul."""
 
     @abstractmethod
     def token(self, agent: Agent, *roles: str) -> str:
@@ -94,12 +87,10 @@ class Registry(ABC):
 
 
 class Tenure(Registry):
-    def __init__(self, processes: Processes, tenure_as_etcd: Path, member_count: int = 1, is_like_consul: bool = False) -> None:
-        self.is_like_consul = is_like_consul
+    def __init__(self, processes: Processes, tenure_as_etcd: Path, member_count: int = 1) -> None:
         first, *others = members(member_count)
-        if is_like_consul:
-            # Members are then nodes. As with Consul below, the first agent shares its node with a server.
-            first = replace(first, name="node-1")
+        # Members are nodes too. As with Consul below, the first agent shares its node with a server.
+        first = replace(first, name="node-1")
         self.cluster = Cluster(processes, tenure_as_etcd, [first, *others]).start()
         super().__init__(processes)
 
@@ -117,7 +108,6 @@ class Tenure(Registry):
             *([f"--services={settings.services}"] if settings.services else []),
             *(f"--node-meta={name}:{value}" for name, value in settings.meta.items()),
             *(["--require-tokens"] if settings.needs_tokens else []),
-            *(["--like-consul"] if self.is_like_consul else []),
             *settings.tenure_flags,
         )
         process.wait_for("the agent to be ready", lambda: agent.get("/health").ok)

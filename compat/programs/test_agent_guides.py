@@ -24,7 +24,7 @@ curl() {
 @pytest.mark.parametrize(
     ("page", "heading", "expected"),
     [
-        ("agent.md", "# The agent", ['"Status":"passing"', "1 1 8080 7f000001.addr.consul."]),
+        ("agent.md", "# The agent", ['"Status":"passing"', "1 1 8080 7f000001.addr.dc1.consul."]),
         ("agent.md", "## Select instances", ["api-2"]),
         ("consul-keys.md", "# Consul's keys and locks", ['truehello["app/greeting"]']),
         ("consul-keys.md", "## Locks", ['true{"Key":"app/leader","LockIndex":1}\ntrue']),

@@ -114,7 +114,6 @@ def test_each_route_selects_its_own_kind_of_rows(agent):
     assert read(agent, "agent/checks?filter=Status==passing") == {}
 
 
-@pytest.mark.like_consul
 def test_addresses_ids_and_indexes(agent):
     c, a, b = entries = read(agent, "health/service/web")
     node = a["Node"]

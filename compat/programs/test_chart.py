@@ -244,19 +244,20 @@ def agent_args(*flags):
     ]
 
 
-def test_critical_after_and_like_consul_reach_both_agents():
-    changed = agent_args("--set=agent.criticalAfter=45s,agent.likeConsul=true")
+def test_critical_after_reaches_both_agents():
+    changed = agent_args("--set=agent.criticalAfter=45s")
     main, spare = (set(new) ^ set(old) for new, old in zip(changed, agent_args(), strict=True))
-    assert main == {"--critical-after=45s", "--like-consul"} and spare == {*main, "--leave-on-terminate"}
+    assert main == spare == {"--critical-after=45s"}
 
 
-def test_reused_values_may_lack_critical_after_and_like_consul():
-    assert render(full_values(), "--set=agent.criticalAfter=null,agent.likeConsul=null") == render(full_values())
+def test_reused_values_may_lack_critical_after_and_have_like_consul():
+    assert render(full_values(), "--set=agent.criticalAfter=null,agent.likeConsul=true") == render(full_values())
 
 
 def test_the_spare_agent_does_not_act_as_the_main_agent():
     main, spare = agent_args("--set=agent.extraArgs={--services=/etc/web,--node=n,--grace=1m}")
     assert set(main) - set(spare) == {"--node=tenure-agent", "--node=n", "--services=/etc/web"} and "--grace=1m" in spare
+    assert "--leave-on-terminate" in set(spare) - set(main)
 
 
 def test_the_spare_agent_does_not_get_the_node_name_from_a_variable():

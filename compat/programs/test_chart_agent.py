@@ -116,7 +116,7 @@ def test_a_dead_node_takes_neither_the_api_nor_dns_nor_the_registrations(plane, 
 SOONER = yaml.safe_load(blocks("Make instances critical sooner", AGENT)[0])["agent"]
 
 
-@pytest.mark.parametrize("token", [{**SOONER, "likeConsul": True}], ids=["like_consul"], indirect=True)
+@pytest.mark.parametrize("token", [SOONER], ids=["critical_after"], indirect=True)
 def test_replaced_pods_leave_no_nodes_and_a_dead_agent_has_critical_instances(plane, kubelet, token, web):
     def get(path):
         return json.loads(curl(plane, agent_pod(kubelet, "spare").address, f"/v1/{path}", *token))

@@ -313,10 +313,9 @@ def test_leave_stops_the_agent_and_removes_its_instances(registry, agent):
     assert consul(other, "leave") == "Graceful leave complete\n"
     assert registry.process_of[other].wait() == 0
     wait_for("the removal", lambda: agent.get("/v1/health/service/web").json() == [])
-    wait_for("the status", lambda: member_status(agent, other) == registry.pick_by_flag(consul="left", without_flag=None))
+    wait_for("the status", lambda: member_status(agent, other) == "left")
 
 
-@pytest.mark.like_consul
 def test_force_leave_removes_a_failed_node(registry, agent):
     other = registry.add_agent(ttl="10s")
     register(other, "web")
@@ -339,7 +338,7 @@ def test_catalog_selects_nodes(registry, agent, selection):
 
 def test_catalog_lists_datacenters_nodes_and_services(registry, agent):
     def services(*options):
-        # Without --like-consul, Tenure does not list its servers as a service.
+        # The servers are instances too.
         return [row for row in table(agent, "catalog services", *options) if row != ["consul"]]
 
     def nodes(*options):

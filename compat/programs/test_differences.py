@@ -1,9 +1,8 @@
 """The differences from Consul. The docstring of each test is the topic of its row in docs/reference/consul.md.
 
-Tests with an expectation `without_flag` belong to the second table, which --like-consul removes.
+The tests without a docstring cover details in which Tenure must agree with Consul.
 """
 
-import inspect
 import re
 import signal
 import socket
@@ -27,10 +26,8 @@ ALIVE, FAILED = 1, 4
 
 def test_the_page_lists_exactly_these_differences():
     tests = [test for name, test in globals().items() if name.startswith("test_") and test.__doc__]
-    tables = section("Differences from Consul", DOCS / "reference" / "consul.md").split("### Without `--like-consul`")
-    for table, depends_on_flag in zip(tables, [False, True], strict=True):
-        topics = dict.fromkeys(test.__doc__ for test in tests if ("without_flag" in inspect.getsource(test)) == depends_on_flag)
-        assert re.findall(r"^\| (.+?) \|", table, re.MULTILINE)[1:] == list(topics)
+    table = section("Differences from Consul", DOCS / "reference" / "consul.md")
+    assert re.findall(r"^\| (.+?) \|", table, re.MULTILINE)[1:] == list(dict.fromkeys(test.__doc__ for test in tests))
 
 
 def register(agent, **fields):
@@ -63,9 +60,15 @@ def assert_refused(registry, response, status, word, consul=200):
     assert registry.pick(consul="", tenure=word) in response.text
 
 
-def assert_refused_without_flag(registry, response, status, word):
-    assert response.status_code == registry.pick_by_flag(consul=200, without_flag=status), response.text
-    assert registry.is_like_consul or word in response.text
+def reload_with(processes, registry, text):
+    """Starts an agent whose file declares `web`, and replaces the file's content."""
+    file = processes.directory / "web.json"
+    file.write_text('{"service": {"name": "web"}}')
+    agent = registry.add_agent(services=file)
+    process = registry.process_of[agent]
+    file.write_text(text)
+    process.child.send_signal(signal.SIGHUP)
+    return agent, process
 
 
 def test_acls(registry, agent):
@@ -228,7 +231,6 @@ def test_catalog_writes(registry, agent):
     assert_refused(registry, agent.put("/v1/catalog/register", write), 409, agent.node)
 
 
-@pytest.mark.like_consul
 def test_instance_index(registry, agent):
     """`ModifyIndex` of an instance"""
     before = register(agent, Check={"TTL": "10m"})["Service"]["ModifyIndex"]
@@ -282,8 +284,7 @@ def test_output_without_a_change(processes, registry, agent):
 
 def test_name_server(registry, agent):
     """the NS record"""
-    own_name = b"\x06node-2" if registry.is_like_consul else b"\x02ns"
-    assert registry.pick(consul=b"\x06node-1", tenure=own_name) in ask(registry.add_agent(), "consul", NS)
+    assert registry.pick(consul=b"\x06node-1", tenure=b"\x06node-2") in ask(registry.add_agent(), "consul", NS)
 
 
 def test_dns_errors(registry, agent):
@@ -292,137 +293,22 @@ def test_dns_errors(registry, agent):
     assert codes == registry.pick(consul=[NXDOMAIN, SERVFAIL], tenure=[NOERROR, REFUSED])
 
 
-def test_version(registry, agent):
-    """the version in `agent/self`"""
-    is_tenures = agent.get("/v1/agent/self").json()["Config"]["Version"] in run("tenure", "--version").split()
-    assert is_tenures == registry.pick_by_flag(consul=False, without_flag=True)
-
-
-def test_dead_agents(registry, agent):
-    """a dead agent"""
-    other = registry.add_agent(ttl="3s")
-
-    def statuses():
-        return [member["Status"] for member in agent.get("/v1/agent/members").json() if member["Name"] == other.node]
-
-    wait_for("the member", lambda: statuses() == [ALIVE])
-    registry.process_of[other].kill()
-    wait_for("its failure", lambda: statuses() == registry.pick_by_flag(consul=[FAILED], without_flag=[]))
-
-
-def test_other_agents(registry, agent):
-    """deregistration through another agent"""
+def test_instances_of_other_agents(registry, agent):
+    """a deregistration of `ID@NODE`"""
     other = registry.add_agent()
     register(agent)
     wait_for("the other agent to list it", lambda: instances(other))
-    other.put("/v1/agent/service/deregister/web")
-    assert len(other.get("/v1/health/service/web?consistent").json()) == registry.pick_by_flag(consul=1, without_flag=0)
+    for name, count in [("web", 1), (f"web@{agent.node}", registry.pick(consul=1, tenure=0))]:
+        other.put(f"/v1/agent/service/deregister/{name}")
+        assert len(other.get("/v1/health/service/web?consistent").json()) == count
 
 
-def test_own_service(registry, agent):
-    """the service `consul`"""
-    assert agent.get("/v1/catalog/services").json() == registry.pick_by_flag(consul={"consul": []}, without_flag={})
-
-
-def test_node_address(registry, agent):
-    """the addresses of the node in `health/service` and `catalog/service`"""
-    for node in [register(agent, Address="10.0.0.1")["Node"], *agent.get("/v1/catalog/service/web").json()]:
-        assert node["Address"] == node["TaggedAddresses"]["lan"] == registry.pick_by_flag(consul="127.0.0.1", without_flag="10.0.0.1")
-    assert agent.get("/v1/catalog/nodes").json()[0]["Address"] == "127.0.0.1"
-
-
-def test_absent_fields(registry, agent):
-    """IDs of nodes, and indexes of nodes, instances and checks"""
-    entry = register(agent)
-    parts = [entry["Node"], entry["Service"], *entry["Checks"]]
-    found = {bool(entry["Node"]["ID"])} | {name in part for part in parts for name in ["CreateIndex", "ModifyIndex"]}
-    assert found == {registry.pick_by_flag(consul=True, without_flag=False)}
-
-
-def test_default_address(registry, agent):
-    """an instance without an address"""
-    assert register(agent)["Service"]["Address"] == registry.pick_by_flag(consul="", without_flag="127.0.0.1")
-
-
-def test_other_addresses(registry, agent):
-    """an `Address` that is a path, a URL, or has a port"""
-    for address in ["/run/web.sock", "http://web/", "web:80"]:
-        assert_refused_without_flag(registry, agent.put(REGISTER, {"Name": "web", "Address": address}), 400, "Address")
-
-
-def test_tag_override(registry, agent):
-    """`EnableTagOverride`"""
-    assert register(agent, EnableTagOverride=True)["Service"]["EnableTagOverride"] == registry.pick_by_flag(consul=True, without_flag=False)
-
-
-def test_declared_services(processes, registry):
-    """a registration with the ID of a file's service"""
-    file = processes.directory / "web.hcl"
-    file.write_text('service { name = "web", port = 80 }')
-    assert_refused_without_flag(registry, registry.add_agent(services=file).put(REGISTER, {"Name": "web"}), 409, "declared in a file")
-
-
-@pytest.mark.parametrize("text, why", [('{"services": [{"name": "a"}, {"name": "a"}]}', "also declared"), ("", "is empty")])
-def test_refused_files(processes, registry, text, why):
-    """a service ID twice in files, or a JSON file without content"""
-    file = processes.directory / "web.json"
-    file.write_text('{"service": {"name": "web"}}')
-    agent = registry.add_agent(services=file)
-    process = registry.process_of[agent]
-    file.write_text(text)
-    process.child.send_signal(signal.SIGHUP)
-
-    def has_web():
-        return "web" in agent.get("/v1/agent/services").json()
-
-    process.wait_for(
-        "the reload", registry.pick_by_flag(consul=lambda: not has_web(), without_flag=lambda: why in process.stderr.read_text())
-    )
-    assert has_web() == registry.pick_by_flag(consul=False, without_flag=True)
-
-
-def test_warnings(processes, registry):
-    """a check that exits with 1, or starts as `warning`"""
-    file = processes.directory / "web.hcl"
-    file.write_text('service { name = "web", check { args = ["sh", "-c", "echo nearly full; exit 1"], interval = "1s" } }')
-    agent = registry.add_agent(services=file)
-    wait_for("the result", lambda: "nearly full" in checks(agent, "Output").get("service:web", ""))
-    assert checks(agent, "Status") == {"service:web": registry.pick_by_flag(consul="warning", without_flag="critical")}
-
-
-def test_first_status(registry, agent):
-    """a check that exits with 1, or starts as `warning`"""
-    register(agent, Check={"TTL": "10m", "Status": "warning"})
-    assert checks(agent, "Status") == {"service:web": registry.pick_by_flag(consul="warning", without_flag="critical")}
-
-
-def test_check_added_again(registry, agent):
-    """a passing check that `check/register` adds again as `critical`"""
-    for status in ["passing", "critical"]:
-        agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m", "Status": status}).raise_for_status()
-    assert agent.get("/v1/agent/checks").json()["disk"]["Status"] == registry.pick_by_flag(consul="passing", without_flag="critical")
-    for status in ["passing", "critical"]:
-        register(agent, Check={"TTL": "10m", "Status": status})
-    assert agent.get("/v1/agent/checks").json()["service:web"]["Status"] == "passing"
-
-
-def test_redirect(processes, registry, agent):
-    """a redirect in an HTTP check"""
-    site = Website(processes)
-    (site.health.parent / "folder").mkdir()
-    register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/folder", "Interval": "1s"})
-    status, code = registry.pick_by_flag(consul=("passing", "200"), without_flag=("critical", "301"))
-    wait_for("the result", lambda: f" {code} " in checks(agent, "Output")["service:web"])
-    assert checks(agent, "Status") == {"service:web": status}
-
-
-def test_output_max_size(registry, agent):
-    """`OutputMaxSize`"""
-    register(agent, Check={"TTL": "10m", "OutputMaxSize": 100})
-    agent.put("/v1/agent/check/update/service:web", {"Status": "passing", "Output": "x" * 1000}).raise_for_status()
-    output = agent.get("/v1/agent/checks").json()["service:web"]["Output"]
-    # Tenure counts the three bytes of its ellipsis.
-    assert output.count("x") in registry.pick_by_flag(consul=range(97, 101), without_flag=[1000])
+def test_duplicate_ids(processes, registry):
+    """a service ID twice in files"""
+    agent, process = reload_with(processes, registry, '{"services": [{"name": "a"}, {"name": "a"}]}')
+    if registry.pick(consul=False, tenure=True):
+        process.wait_for("the error", lambda: "also declared" in process.stderr.read_text())
+    process.wait_for("the reload", lambda: list(agent.get("/v1/agent/services").json()) == [registry.pick(consul="a", tenure="web")])
 
 
 def test_early_deregistration(registry, agent):
@@ -431,7 +317,7 @@ def test_early_deregistration(registry, agent):
     failed = time.monotonic()
     agent.put("/v1/agent/check/fail/service:web").raise_for_status()
     wait_for("the deregistration", lambda: not instances(agent))
-    assert (time.monotonic() - failed >= 60) == registry.pick_by_flag(consul=True, without_flag=False)
+    assert (time.monotonic() - failed >= 60) == registry.pick(consul=True, tenure=False)
 
 
 def test_long_dns_answers(registry, agent):
@@ -441,29 +327,118 @@ def test_long_dns_answers(registry, agent):
     wait_for("all instances", lambda: len(agent.get("/v1/health/service/web?passing").json()) == 40)
     response = ask(agent, "web.service.consul", A)
     is_truncated, answer_count = bool(response[2] & 2), response[7]
-    assert (is_truncated, answer_count) == registry.pick_by_flag(consul=(False, 3), without_flag=(True, 29))
+    assert (is_truncated, answer_count) == registry.pick(consul=(False, 3), tenure=(False, 29))
 
 
-def test_reverse_lookups(registry, agent):
-    """reverse DNS lookups"""
+def test_version(agent):
+    assert agent.get("/v1/agent/self").json()["Config"]["Version"] not in run("tenure", "--version").split()
+
+
+def test_dead_agents(registry, agent):
+    other = registry.add_agent(ttl="3s")
+
+    def statuses():
+        return [member["Status"] for member in agent.get("/v1/agent/members").json() if member["Name"] == other.node]
+
+    wait_for("the member", lambda: statuses() == [ALIVE])
+    registry.process_of[other].kill()
+    wait_for("its failure", lambda: statuses() == [FAILED])
+
+
+def test_own_service(agent):
+    assert agent.get("/v1/catalog/services").json() == {"consul": []}
+
+
+def test_node_address(agent):
+    for node in [register(agent, Address="10.0.0.1")["Node"], *agent.get("/v1/catalog/service/web").json()]:
+        assert node["Address"] == node["TaggedAddresses"]["lan"] == "127.0.0.1"
+    assert agent.get("/v1/catalog/nodes").json()[0]["Address"] == "127.0.0.1"
+
+
+def test_absent_fields(agent):
+    entry = register(agent)
+    parts = [entry["Node"], entry["Service"], *entry["Checks"]]
+    found = {bool(entry["Node"]["ID"])} | {name in part for part in parts for name in ["CreateIndex", "ModifyIndex"]}
+    assert found == {True}
+
+
+def test_default_address(agent):
+    assert register(agent)["Service"]["Address"] == ""
+
+
+def test_other_addresses(agent):
+    for address in ["/run/web.sock", "http://web/", "web:80"]:
+        agent.put(REGISTER, {"Name": "web", "Address": address}).raise_for_status()
+
+
+def test_tag_override(agent):
+    assert register(agent, EnableTagOverride=True)["Service"]["EnableTagOverride"]
+
+
+def test_declared_services(processes, registry):
+    file = processes.directory / "web.hcl"
+    file.write_text('service { name = "web", port = 80 }')
+    registry.add_agent(services=file).put(REGISTER, {"Name": "web"}).raise_for_status()
+
+
+def test_warnings(processes, registry):
+    file = processes.directory / "web.hcl"
+    file.write_text('service { name = "web", check { args = ["sh", "-c", "echo nearly full; exit 1"], interval = "1s" } }')
+    agent = registry.add_agent(services=file)
+    wait_for("the result", lambda: "nearly full" in checks(agent, "Output").get("service:web", ""))
+    assert checks(agent, "Status") == {"service:web": "warning"}
+
+
+def test_first_status(agent):
+    register(agent, Check={"TTL": "10m", "Status": "warning"})
+    assert checks(agent, "Status") == {"service:web": "warning"}
+
+
+def test_check_added_again(agent):
+    for status in ["passing", "critical"]:
+        agent.put(ADD_CHECK, {"Name": "disk", "TTL": "10m", "Status": status}).raise_for_status()
+    assert agent.get("/v1/agent/checks").json()["disk"]["Status"] == "passing"
+    for status in ["passing", "critical"]:
+        register(agent, Check={"TTL": "10m", "Status": status})
+    assert agent.get("/v1/agent/checks").json()["service:web"]["Status"] == "passing"
+
+
+def test_redirect(processes, agent):
+    site = Website(processes)
+    (site.health.parent / "folder").mkdir()
+    register(agent, Check={"HTTP": f"http://127.0.0.1:{site.port}/folder", "Interval": "1s"})
+    wait_for("the result", lambda: " 200 " in checks(agent, "Output")["service:web"])
+    assert checks(agent, "Status") == {"service:web": "passing"}
+
+
+def test_output_max_size(agent):
+    register(agent, Check={"TTL": "10m", "OutputMaxSize": 100})
+    agent.put("/v1/agent/check/update/service:web", {"Status": "passing", "Output": "x" * 1000}).raise_for_status()
+    output = agent.get("/v1/agent/checks").json()["service:web"]["Output"]
+    # Tenure counts the three bytes of its ellipsis.
+    assert output.count("x") in range(97, 101)
+
+
+def test_reverse_lookups(agent):
     # The agent is ready before it has stored its node. A session needs that node.
     wait_for("the node", lambda: agent.put("/v1/session/create").ok)
     response = ask(agent, "1.0.0.127.in-addr.arpa", PTR)
     code, answer_count = response[3] & 15, response[7]
-    assert (code, answer_count) == registry.pick_by_flag(consul=(NOERROR, 1), without_flag=(REFUSED, 0))
+    assert (code, answer_count) == (NOERROR, 1)
 
 
-def test_tagged_addresses(registry, agent):
-    """`lan_ipv4` and `lan_ipv6` in DNS"""
+def test_tagged_addresses(agent):
     register(agent, Address="10.0.0.1", TaggedAddresses={"lan_ipv4": {"Address": "10.0.0.2"}, "lan_ipv6": {"Address": "fd00::1"}})
-    assert socket.inet_aton(registry.pick_by_flag(consul="10.0.0.2", without_flag="10.0.0.1")) in ask(agent, "web.service.consul", A)
+    assert socket.inet_aton("10.0.0.2") in ask(agent, "web.service.consul", A)
     assert socket.inet_pton(socket.AF_INET6, "fd00::1") in ask(agent, "web.service.consul", AAAA)
-    assert registry.pick_by_flag(consul=b"fd000000", without_flag=b"0a000001") in ask(agent, "web.service.consul", SRV)
+    assert b"fd000000" in ask(agent, "web.service.consul", SRV)
 
 
-def test_srv_targets(registry, agent):
-    """the target of an SRV record"""
+def test_srv_targets(agent):
     register(agent)
-    assert registry.pick_by_flag(consul=b"\x06node-1\x04node\x03dc1", without_flag=b"\x087f000001\x04addr") in ask(
-        agent, "web.service.consul", SRV
-    )
+    assert b"\x06node-1\x04node\x03dc1" in ask(agent, "web.service.consul", SRV)
+
+
+def test_empty_files(processes, registry):
+    agent, process = reload_with(processes, registry, "")
+    process.wait_for("the reload", lambda: not agent.get("/v1/agent/services").json())

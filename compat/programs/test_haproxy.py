@@ -8,8 +8,6 @@ from snippets import snippet
 from waiting import DEADLINE_SECONDS, wait_for
 from websites import start_haproxy
 
-pytestmark = pytest.mark.like_consul
-
 ADDRESSES = {f"127.0.1.{number + 1}" for number in range(35)}
 
 

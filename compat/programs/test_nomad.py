@@ -15,8 +15,6 @@ from snippets import snippet
 from waiting import DEADLINE_SECONDS
 from websites import Website
 
-pytestmark = pytest.mark.like_consul
-
 JOB = Path(__file__).parents[1] / "consul" / "web.nomad.hcl"
 
 # The other fingerprinters and drivers would contact the metadata addresses of clouds, Vault and Docker.

@@ -2,7 +2,6 @@
 
 import time
 
-import pytest
 import requests
 
 from ports import free_port
@@ -53,7 +52,6 @@ def test_it_scrapes_instances_until_they_are_deregistered(processes, agent):
     assert time.monotonic() - killed >= 10
 
 
-@pytest.mark.like_consul
 def test_it_selects_machines_and_alerts_if_one_dies(processes, registry, agent):
     victim = registry.add_agent(ttl="10s", meta={"env": "prod", "rack": "7"})
     Website(processes).register(registry.add_agent(meta={"env": "test"}))
@@ -73,6 +71,6 @@ def test_it_selects_machines_and_alerts_if_one_dies(processes, registry, agent):
     wait_for("the check to pass", lambda: discovered("health") == "passing")
     registry.process_of[victim].kill()
     dead.process.kill()
-    # The alert waits for a minute. Without the flag, the target is gone before then.
+    # The alert waits for a minute.
     wait_for("the alert", lambda: firing() == [label(dead)])
     wait_for("the instance to be critical", lambda: discovered("health") == "critical")

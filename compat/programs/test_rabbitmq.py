@@ -2,16 +2,12 @@
 
 import json
 
-import pytest
-
 from ports import free_port
 from processes import run
 from recorder import recording
 from snippets import snippet
 from waiting import wait_for
 from websites import wait_for_port
-
-pytestmark = pytest.mark.like_consul
 
 # Erlang's schedulers would otherwise spin while they wait.
 ERLANG_FLAGS = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}"

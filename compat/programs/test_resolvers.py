@@ -122,8 +122,7 @@ def test_the_example_works(agent, registry):
     commands = commands.replace("localhost:8500", f"127.0.0.1:{agent.port}").replace("8600", str(agent.dns_port))
     put, queries = commands.split("\n", 1)
     run("bash", "-ec", put)
-    expected = output.replace("addr.", registry.pick_by_flag(consul="addr.dc1.", without_flag="addr."))
-    wait_for("the output", lambda: run("bash", "-ec", queries) == expected)
+    wait_for("the output", lambda: run("bash", "-ec", queries) == output)
 
 
 def skip_if_consul_breaks(request, registry):
@@ -161,13 +160,13 @@ def test_services_and_nodes_resolve(request, registry, agent, forward_to):
     wait_for("the instance to disappear", lambda: short(port, "web.service.consul") == ["10.0.0.2"])
 
 
-def test_an_answer_that_needs_tcp_is_complete(request, registry, agent, forward_to):
+def test_a_large_service_resolves_to_a_subset(request, registry, agent, forward_to):
     skip_if_consul_breaks(request, registry)
     addresses = sorted(f"10.0.0.{number}" for number in range(1, 151))
     register(agent, "web", *addresses)
     port = forward_to(agent)
-    # Over UDP, Consul returns a subset without the flag for truncation.
-    expected = registry.pick_by_flag(consul=range(3, 151), without_flag=[150])
+    # Over UDP, the agent returns a subset without the flag for truncation.
+    expected = range(3, 151)
     assert len(short(port, "web.service.consul")) in expected
     assert len(short(port, "_web._tcp.service.consul", "SRV")) in expected
 
@@ -179,12 +178,11 @@ def test_thousands_of_instances_resolve(tenure, forward_to):
     wait_for("the instances", lambda: len(tenure.agent.get("/v1/catalog/service/web").json()) == 5000)
     port = forward_to(tenure.agent)
     assert len(short(tenure.agent.dns_port, "web.service.consul", "+tcp")) >= 4000
-    # With the flag, no answer is marked as truncated, so resolvers keep the subset that they got over UDP.
-    a_count_min, srv_count_min = tenure.pick_by_flag(consul=(3, 3), without_flag=(4000, 1600))
-    for name, kind, count_min in [("web.service.consul", "A", a_count_min), ("_web._tcp.service.consul", "SRV", srv_count_min)]:
+    # No answer is marked as truncated, so resolvers keep the subset that they got over UDP.
+    for name, kind in [("web.service.consul", "A"), ("_web._tcp.service.consul", "SRV")]:
         answer = dig(port, name, kind)
         flags, count = re.search(r"flags: ([a-z ]*); QUERY: 1, ANSWER: (\d+)", answer).groups()
-        assert "tc" not in flags and int(count) >= count_min, answer[:1000]
+        assert "tc" not in flags and int(count) >= 3, answer[:1000]
 
 
 def test_names_of_containers_resolve(processes, monkeypatch, tenure, forward_to):

@@ -25,6 +25,13 @@ test('a user who sees only some leases is not told that all is well', async (t) 
   await gone(page.locator('.verdict'));
 });
 
+test('a service whose instances have lost the cluster needs attention', async (t) => {
+  const problems = [{ kind: 'service_cut_off', severity: 'warning', name: 'web', healthy: 1, late: 4 }];
+  const json = { problems, total: 1, total_is_exact: true, unchecked: [] };
+  const page = await open(t, agent, '', { prepare: (context) => context.route('**/v1/problems', (route) => route.fulfill({ json })) });
+  await see(page.locator('.concerns li'), '4 instances may have lost the cluster');
+});
+
 test('all is well, or the worst comes first and the rest is counted', async (t) => {
   const page = await open(t, agent, '', PHONE);
   await see(page, 'All is well.');

@@ -33,7 +33,7 @@
 /** @typedef {{service: string, healthy: number, critical: number, late: number, maintenance: number}} Service */
 /**
  * @typedef {{service: string, id: string, state: string, address: string, port?: number, tags: string[], meta: Record<string, string>,
- *   output: string, maintenance?: string, checks?: Check[], since?: string}} Instance
+ *   output: string, maintenance?: string, checks?: Check[], since?: string, unconfirmed?: boolean}} Instance
  */
 /** @typedef {{id: string, name: string, kind: string, notes: string, status: string, output: string, is_of_node: boolean}} Check */
 /** @typedef {{service: string, id: string, why: string, lease: string, end: End}} Removed */

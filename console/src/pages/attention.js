@@ -95,6 +95,7 @@ const WORDINGS = {
     ),
   service_down: ofHealth,
   service_failing: ofHealth,
+  service_cut_off: (one) => ofService(one, t('{late} instances may have lost the cluster', { late: count(one.late) })),
   service_late: ofHealth,
   service_in_maintenance: (one) => ofService(one, t('maintenance')),
   service_warning: (one) => ofService(one, t('a check warns')),

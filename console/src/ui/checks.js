@@ -9,6 +9,9 @@ import { badge, data, wrapping } from './parts.js';
 
 const WORST_FIRST = ['critical', 'warning', 'passing'];
 
+/** The agent gives this name to a check that has none. */
+const DEFAULT_NAME = /^Service '.*' check$/s;
+
 /** A row of a list shows only the worst checks, and the beginning of their output. */
 const BRIEF = { checkCount: 3, characterCount: 160, lineCount: 3 };
 
@@ -21,7 +24,7 @@ export function checkBadge(status) {
 /** @param {Check[]} checks @param {string} [whole] The URL of a view with all details. With it, the list is brief. */
 export function checkList(checks, whole) {
   // An instance without checks has one that says nothing.
-  const all = checks.filter((one) => one.id || one.name || one.kind || one.output);
+  const all = checks.filter((one) => !DEFAULT_NAME.test(one.name) || one.kind || one.output);
   all.sort((one, other) => WORST_FIRST.indexOf(one.status) - WORST_FIRST.indexOf(other.status));
   if (all.length === 0) return null;
   if (!whole) return all.map((one) => check(one, detail(one)));

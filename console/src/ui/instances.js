@@ -39,10 +39,10 @@ export function removedTable(rows, hasService) {
 }
 
 /** @param {Instance} instance @param {boolean} isBrief */
-function findings({ service, id, state, maintenance, checks = [] }, isBrief) {
+function findings({ service, id, state, maintenance, unconfirmed, checks = [] }, isBrief) {
   const all = [
     maintenance && h('div.output', {}, lines(maintenance)),
-    state === 'late' && h('div.output', {}, t('Its lease is not renewed, so its checks may be out of date.')),
+    (state === 'late' || unconfirmed) && h('div.output', {}, t('Its lease is not renewed, so its checks may be out of date.')),
     checkList(checks, isBrief ? href('service', { name: service, instance: id }) : undefined),
   ];
   return all.some(Boolean) ? all : none();
@@ -59,7 +59,8 @@ function whyRemoved({ why, end: { reason, revoked_by, released } }) {
 }
 
 /** @param {Instance} instance */
-function state({ state, checks }) {
+function state({ state, unconfirmed, checks }) {
+  if (unconfirmed) return badge('warn', t('unconfirmed'));
   return state === 'healthy' && checks?.some((one) => one.status === 'warning') ? checkBadge('warning') : stateBadge(state);
 }
 

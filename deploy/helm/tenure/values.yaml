@@ -179,13 +179,11 @@ agent:
   # Serves xDS on port 8502, for Envoy and gRPC. Clients need the app or read token, and TLS if tlsSecret is set.
   xds: false
   # How long instances stay healthy while the agent is down. A new pod should start within two thirds of this time. After the death of
-  # a node, Kubernetes needs up to eight minutes to move the volume.
+  # a node, Kubernetes needs up to eight minutes to move the volume. A TTL check shortens this time for its instance.
   ttl: 15m
-  # If set, such as to 45s, instances turn critical once their agent has been down for this time. DNS then omits them, even those that
-  # work. ttl still decides when they are removed, and a longer time than ttl has no effect.
+  # If set, such as to 45s, instances turn critical once their agent has been down for this time. DNS can then omit them, even those
+  # that work. ttl still decides when they are removed, and a longer time than ttl has no effect.
   criticalAfter: ""
-  # Runs both agents with --like-consul.
-  likeConsul: false
   # More flags of `tenure agent`, such as --allow-host=tenure.example.com. The spare does not get --node and --services.
   extraArgs: []
   extraEnv: []

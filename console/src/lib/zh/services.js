@@ -97,6 +97,7 @@ export const SERVICES = {
   Checks: '健康检查',
   'In this state since': '状态开始时间',
   'Its lease is not renewed, so its checks may be out of date.': '其租约未续约，检查结果可能已过时。',
+  unconfirmed: '未确认',
   'All instances': '所有实例',
   'No instance matches.': '没有匹配的实例。',
   'Has the tag…': '按标签筛选…',

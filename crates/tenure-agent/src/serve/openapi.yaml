@@ -13,14 +13,13 @@ info:
     |---|---|
     | Nothing | none |
     | SessionToken | only the token of a web session |
-    | ServiceLists | read or app. Callers on the agent's machine need none, but then get no metadata or check output. |
+    | ServiceLists | read or app. Callers on the agent's machine need none. |
     | Find | read or app |
     | Keys | kv. Read and app show only configuration sets. |
     | App, Read, Sessions, Kv | the token with the same name |
     | Admin | only the admin token |
 
-    Tokens can be joined with commas. With `--like-consul`, a route under `/v1/` returns 403 instead of omitting data that needs another
-    token.
+    Tokens can be joined with commas. A route under `/v1/` returns 403 instead of omitting data that needs another token.
 
     Lists under `/api/v1/` are paginated. With `Accept: text/event-stream`, the agent sends the page or configuration set as an event, and
     sends it again after each change. Changes to services and to the items of a set are sent immediately. For other lists, the agent
@@ -107,21 +106,20 @@ paths:
     put:
       summary: Register or update an instance
       description: >-
-        The agent saves the registration in its state directory before it responds. A registration cannot replace an instance that a
-        file declares, except with `--like-consul`. An instance keeps the checks that the request does not mention.
+        The agent saves the registration in its state directory before it responds. If a file declares the instance, the registration
+        replaces it until the next reload. An instance keeps the checks that the request does not mention.
       x-needs: App
       parameters: [{name: replace-existing-checks, in: query, schema: {type: boolean}, description: Remove the checks that the request does not mention.}]
       requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/Registration"}}}}
       responses: &consulDone {"200": {description: Done}, default: {$ref: "#/components/responses/ConsulError"}}
   /v1/agent/service/deregister/{id}:
     put:
-      summary: Deregister this agent's instance with this ID or, if it has none, the only such instance in the cluster
+      summary: Deregister an instance
       description: >-
-        An ambiguous ID is refused. `SERVICE/ID@NODE` is never ambiguous. The agent never looks in the cluster for an ID that it has
-        had or refused. With `--require-node-names`, an instance of another agent needs `@NODE`. With `--like-consul`, the agent removes
-        only its own instances.
+        A bare ID names an instance of this agent, and gets 404 if there is none. Name another agent's instance as `ID@NODE` or
+        `SERVICE/ID@NODE`, and a library's instance as `SERVICE/ID`. An ambiguous name is refused.
       x-needs: App
-      parameters: [{name: id, in: path, required: true, schema: {type: string}, description: "`ID`, `ID@NODE` or `SERVICE/ID@NODE`"}]
+      parameters: [{name: id, in: path, required: true, schema: {type: string}, description: "`ID`, `ID@NODE`, `SERVICE/ID@NODE` or `SERVICE/ID`"}]
       responses: *consulDone
   /v1/agent/service/maintenance/{id}:
     put:
@@ -262,9 +260,9 @@ paths:
         - &wait {name: wait, in: query, schema: {type: string, default: 5m}, example: 10ms,
           description: "How long a request with `index` can block. The maximum is 10 minutes."}
         - &maxStale {name: max_stale, in: query, schema: {type: string, example: 1h},
-            description: "With `--like-consul`, fail with 500 if the agent's copy is older."}
+            description: "Fail with 500 if the agent's copy is older."}
         - &consistent {name: consistent, in: query, schema: {type: boolean},
-          description: Read from the cluster instead of the agent's copy.}
+          description: Read from the cluster instead of the agent's copy. This fails with 500 during an outage.}
         - *filter
         - &nodeMeta {name: node-meta, in: query, schema: {type: array, items: {type: string}},
           description: "Only the rows whose node has all this metadata, each as `KEY:VALUE`."}
@@ -448,13 +446,14 @@ paths:
               type: object
               properties:
                 Name: {type: string}
-                Node: {type: string, description: The default is the node of this agent.}
+                Node: {type: string,
+                  description: "The default is the node of this agent. An external node has no `serfHealth`, so it needs `NodeChecks`."}
                 TTL: {type: string, example: 15s, description: 10 s to 24 h. The session ends if it is not renewed for twice this time.}
                 Behavior: {type: string, enum: [release, delete], default: release, description: What happens to its keys when it ends.}
                 LockDelay: {oneOf: [{type: string}, {type: number}], default: 15s,
                   description: "How long nobody gets its keys after it has ended, at most 60 s. A number below 1,000 is seconds, and a higher one nanoseconds."}
                 NodeChecks: {type: array, items: {type: string}, default: [serfHealth],
-                  description: "The session ends if one of these checks is critical or removed, or if the node's agent stops."}
+                  description: "The session ends if one of these checks is critical or removed, or if the node stops or is removed."}
                 Checks: {type: array, items: {type: string}, description: The same as `NodeChecks`.}
                 ServiceChecks: {type: array, items: {type: object, properties: {ID: {type: string}}}, description: More such checks.}
       responses:
@@ -770,6 +769,9 @@ paths:
   /api/v1/services/{service}:
     get:
       summary: The instances of a service, as in `tenure service get`
+      description: >-
+        A row has `"unconfirmed": true` if the agent lists the instance as healthy although the cluster has it as late, or has removed it.
+        In Consul's API, the `Output` of its check `serfHealth` then begins with `Unconfirmed`.
       x-needs: Find
       parameters:
         - *service
@@ -807,7 +809,7 @@ paths:
     get:
       summary: The agents in the list of nodes with their checks, worst first
       description: >-
-        With `all`, it also lists external nodes, and failed agents that had `--like-consul`, if the agent's user may read `/consul/`.
+        With `all`, it also lists external nodes, and failed agents, if the agent's user may read the records of nodes.
         Their `state` is `external` or `failed` instead of `alive`, and their `lease` and `version` are empty.
       x-needs: Read
       parameters: [*prefix, *limit, *page, {name: all, in: query, schema: {type: boolean}}]
@@ -1171,14 +1173,15 @@ components:
       properties:
         Name: {type: string, minLength: 1, maxLength: 120, example: web}
         ID: {type: string, description: Must be unique within this agent. It can contain slashes. The default is `Name`.}
-        Address: {type: string, description: The default is the agent's address., example: 127.0.0.1}
+        Address: {type: string, description: "Without it, the instance has the address of its node.", example: 127.0.0.1}
         Port: {type: integer, minimum: 0, maximum: 65535}
         Ports:
           type: array
           description: Exactly one must be the default. DNS and the libraries use it, unless `Port` is set.
           items: {type: object, required: [Name, Port], properties: {Name: {type: string}, Port: {type: integer}, Default: {type: boolean}}}
         SocketPath: {type: string}
-        EnableTagOverride: {type: boolean, description: It is listed only with `--like-consul`.}
+        EnableTagOverride: {type: boolean, description: It is only stored and listed.}
+        Locality: {type: object, description: It is only stored and listed., properties: {Region: {type: string}, Zone: {type: string}}}
         Token: {type: string, description: "It has no effect, and is not stored."}
         Tags: {type: array, items: {type: string}}
         Meta: {type: object, additionalProperties: {type: string}}
@@ -1193,10 +1196,9 @@ components:
       description: >-
         A check must have exactly one of `HTTP`, `TCP`, `GRPC` and `TTL`. The first three also require `Interval`. They accept `Timeout`
         (10 s by default), `SuccessBeforePassing` and `FailuresBeforeCritical` (1 by default). A check is critical until it has passed,
-        unless its `Status` is `passing`. Reports and `FailuresBeforeWarning` can give the status `warning`. With `--like-consul`, so can
-        `Status` and the HTTP status 429. The output is stored only when the
-        status changes. With `DeregisterCriticalServiceAfter`, the instance is deregistered at the first check after it has been critical
-        for this long.
+        unless its `Status` is `passing`. Reports, `FailuresBeforeWarning`, `Status` and the HTTP status 429 can give the status
+        `warning`. The output is stored only when the status changes. With `DeregisterCriticalServiceAfter`, the instance is deregistered
+        at the first check after it has been critical for this long.
       additionalProperties: false
       properties:
         CheckID: {type: string, description: "The default is `service:ID`, or `service:ID:N` if there are several checks."}
@@ -1219,8 +1221,8 @@ components:
         Interval: {$ref: "#/components/schemas/Duration"}
         Timeout: {$ref: "#/components/schemas/Duration"}
         SuccessBeforePassing: {type: integer, minimum: 0}
-        DisableRedirects: {type: boolean, description: Redirects are followed only with `--like-consul`.}
-        OutputMaxSize: {type: integer, minimum: 0, description: "With `--like-consul`, it lowers the limit of 4,096 bytes."}
+        DisableRedirects: {type: boolean, description: Count a redirect as a failure instead of following it.}
+        OutputMaxSize: {type: integer, minimum: 0, description: "It lowers the limit of 4,096 bytes."}
         Token: {type: string, description: "It has no effect, and is not stored."}
         FailuresBeforeWarning: {type: integer, minimum: 0}
         FailuresBeforeCritical: {type: integer, minimum: 0}

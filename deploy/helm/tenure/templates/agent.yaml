@@ -60,12 +60,9 @@ spec:
             {{- with $agent.criticalAfter }}
             - --critical-after={{ . }}
             {{- end }}
-            {{- if $agent.likeConsul }}
-            - --like-consul
             {{- if not $isMain }}
             # Each pod of the spare is a new node, which would stay listed as failed.
             - --leave-on-terminate
-            {{- end }}
             {{- end }}
             {{- range list "admin" "read" "app" "sessions" }}
             - --{{ . }}-token-file=/etc/tenure/tokens/{{ . }}
@@ -104,7 +101,7 @@ spec:
             {{- end }}
           env:
             {{- include "tenure.clientEnv" $client | nindent 12 }}
-            {{- if and $agent.likeConsul (not (toJson $agent.extraEnv | contains (quote "TENURE_AGENT_ADDRESS"))) }}
+            {{- if not (toJson $agent.extraEnv | contains (quote "TENURE_AGENT_ADDRESS")) }}
             # An agent that starts before the members cannot find out its address.
             - {name: TENURE_AGENT_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             {{- end }}
