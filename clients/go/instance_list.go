@@ -18,7 +18,8 @@ import (
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
-// InstanceList has the instances of a service in memory. While the cluster is unreachable, it keeps the last list.
+// InstanceList has the instances of a service in memory. While the cluster is unreachable, it keeps the last list. For up to 15 s after
+// an outage, healthy instances that become late or disappear stay healthy, so that they can register again.
 type InstanceList struct {
 	client            *Client
 	service           string
@@ -31,8 +32,9 @@ type InstanceList struct {
 	// lateAt is when the last read was sent that returned the same leases as late.
 	lateAt time.Duration
 	// decoded has the instances of the last list, by the keys that the cache had then.
-	decoded map[*mvccpb.KeyValue]Instance
-	changed chan struct{}
+	decoded  map[*mvccpb.KeyValue]Instance
+	changed  chan struct{}
+	recovery recovery
 }
 
 // FollowService reads the instances of a service, and keeps them up to date until [InstanceList.Close]. The service need not have any
@@ -56,6 +58,7 @@ func (c *Client) FollowService(ctx context.Context, service string) (*InstanceLi
 	}
 	ctx, l.cancel = context.WithCancel(c.ctx)
 	go l.followLate(ctx)
+	go l.followRecovery(ctx)
 	go l.relay(ctx, l.keys, l.keys.Changed())
 	go l.relay(ctx, l.maintenance, l.maintenance.Changed())
 	return l, nil
@@ -72,6 +75,11 @@ func (l *InstanceList) Close() {
 func (l *InstanceList) All() []Instance {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return l.recovery.restore(l.listed())
+}
+
+// listed returns the instances as the cluster has them, and the reasons of maintenance by ID.
+func (l *InstanceList) listed() ([]Instance, map[string]string) {
 	keys, maintenance := l.keys.snapshot(), l.maintenance.snapshot()
 	reasons := make(map[string]string, len(maintenance))
 	for _, kv := range maintenance {
@@ -97,7 +105,7 @@ func (l *InstanceList) All() []Instance {
 		list = append(list, instance)
 	}
 	l.decoded = decoded
-	return list
+	return list, reasons
 }
 
 // Healthy is like [InstanceList.All], but returns only the instances that can take requests.
@@ -133,6 +141,40 @@ func (l *InstanceList) relay(ctx context.Context, cache *Cache, changed <-chan s
 		announce(&l.changed)
 		l.mu.Unlock()
 	}
+}
+
+// followRecovery first protects the instances during the outage, so readers never see a removal before its protection.
+func (l *InstanceList) followRecovery(ctx context.Context) {
+	for ctx.Err() == nil {
+		age := l.Age()
+		if changed := l.updateRecovery(age); changed == nil {
+			sleep(ctx, outdatedAfter-age)
+		} else {
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			case <-time.After(recoveryCheckEvery):
+			}
+		}
+	}
+}
+
+// updateRecovery returns the channel for the next change, or nil if there is no recovery.
+func (l *InstanceList) updateRecovery(age time.Duration) <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	at := now()
+	l.recovery.lookForOutage(age, at)
+	if !l.recovery.keepsInstances(at) {
+		if l.recovery.end() {
+			announce(&l.changed)
+		}
+		return nil
+	}
+	if listed, reasons := l.listed(); l.recovery.update(listed, reasons, at) {
+		announce(&l.changed)
+	}
+	return l.changed
 }
 
 func (l *InstanceList) readLate(ctx context.Context) (map[int64]int64, error) {

@@ -9,6 +9,8 @@ from conftest import BIN, TIMEOUT, Cluster, python, until
 
 import tenure
 from tenure import services
+from tenure._recipes.recovery import Recovery
+from tenure._runtime.clock import now
 from tenure.services import Instance, Level, State, Status
 
 
@@ -170,6 +172,46 @@ def test_both_sides_outlast_an_outage(tmp_path):
         until(lambda: lease(client) not in (None, first) and not web.problem and web.healthy())
         hasty.close()
         until(lambda: not lease(client))
+
+
+def test_missing_instances_stay_healthy_for_a_time_after_an_outage(tmp_path, monkeypatch):
+    # Only the jumps of this clock are long enough to be an outage, and to end the time of a kept instance.
+    skipped = 0.0
+    monkeypatch.setattr("tenure._recipes.listing.now", lambda: now() + skipped)
+    for name in ("OUTDATED_AFTER", "CATCH_UP_TIME", "KEPT_FOR_MAX"):
+        monkeypatch.setattr(f"tenure._recipes.recovery.{name}", 3600)
+    with Cluster(tmp_path) as server, server.client() as client:
+        client.txn(then=[tenure.Put(f"/services/web/{id}", "h:1") for id in ("early", "fails", "gone", "repaired")])
+        web = services.follow(client, "web")
+        client.delete("/services/web/early")
+        until(lambda: len(web.latest()) == 3)
+        skipped = 3600
+        client.put("/maintenance/web/repaired", "new disk")
+        client.delete("/services/web/gone")
+        client.delete("/services/web/repaired")
+        client.put("/services/web/fails", '{"address":"h","health":"critical"}')
+        until(lambda: states(web) == [(State.CRITICAL, ""), (State.HEALTHY, "")])
+        client.delete("/services/web/fails")
+        until(lambda: [one.id for one in web.latest()] == ["gone"])
+        changes = iter(web)
+        assert len(next(changes)) == 1
+        skipped = 7200
+        assert next(changes) == []
+        web.close()
+
+
+@pytest.mark.parametrize(("age", "length"), [(9, 0), (12, 12), (60, 15)])
+def test_a_recovery_lasts_as_long_as_its_outage_but_at_most_15_seconds(age, length):
+    recovery = Recovery()
+    recovery.look_for_outage(age, 100)
+    assert sum(recovery.keeps(("web", "a"), at, is_lost=True) for at in range(100, 200)) == length
+
+
+def test_a_flapping_link_keeps_an_instance_for_at_most_30_seconds():
+    recovery = Recovery()
+    for at in range(100, 131):
+        recovery.look_for_outage(60, at)
+        assert recovery.keeps(("web", "a"), at, is_lost=True) == (at < 130)
 
 
 def test_a_forked_child_follows_by_itself_and_leaves_the_registration_alone(client, server):

@@ -131,7 +131,11 @@ class AsyncRegistration(_Registration):
 
 
 class Follower(Following[list[Instance]]):
-    """Has the latest list of instances, sorted by service and ID. It keeps it while the cluster is unreachable."""
+    """Has the latest list of instances, sorted by service and ID. It keeps it while the cluster is unreachable.
+
+    For up to 15 s after an outage, healthy instances that become late or disappear stay healthy, so that they can
+    register again.
+    """
 
     def healthy(self) -> list[Instance]:
         """The instances that can take requests."""

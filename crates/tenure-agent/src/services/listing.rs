@@ -1,10 +1,15 @@
 //! Lists service instances, once or continuously. A [`Follower`] answers from memory, even while the cluster is unreachable.
 
-use std::{collections::BTreeMap, time::Duration};
+mod recovery;
 
-use tenure_client::{Answer, Cache, CacheFollower, Client, ClientError, Get, KeyRange, mvccpb::KeyValue};
-use tokio::{sync::watch, task::JoinSet};
+use std::{collections::BTreeMap, mem, time::Duration};
 
+use tenure_client::{
+    Answer, Cache, CacheFollower, CacheUpdate, Client, ClientError, Get, KeyRange, mvccpb::KeyValue,
+};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+
+use self::recovery::{CHECK_EVERY, OUTDATED_AFTER, Protected, Recovery};
 use super::{
     changes::{Change, Reported, Revisions, Updates},
     instance::{INSTANCES, Instance, InstanceName, MAINTENANCE, NameError, State, check_name},
@@ -13,6 +18,7 @@ use super::{
 };
 
 /// The keys of one service, or of all.
+#[derive(Clone)]
 pub(crate) struct Prefixes {
     pub(crate) instances: String,
     pub(crate) maintenance: String,
@@ -43,6 +49,8 @@ pub(crate) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<C
 }
 
 /// A list of instances that is kept up to date; see [`Services::follow`](super::Services::follow).
+///
+/// For up to 15 s after an outage, healthy instances that become late or disappear stay healthy, so that they can register again.
 #[must_use = "dropping it stops the updates"]
 pub struct Follower {
     pub(crate) prefixes: Prefixes,
@@ -51,12 +59,15 @@ pub struct Follower {
     late: watch::Sender<Late>,
     /// What [`Follower::changed`] has seen of `late`.
     late_seen: watch::Receiver<Late>,
+    protected: watch::Receiver<Protected>,
     /// The revisions of the caches when [`Follower::changed`] last returned.
     seen: (i64, i64),
     /// `None` until [`Follower::changes`] is called.
     tracker: Option<Tracker>,
-    /// Whether [`Follower::changes`] reports single checks and revisions, and collects their causes.
+    /// Whether [`Follower::changes`] reports single checks and revisions, and collects their causes. It implies
+    /// [`Follower::without_recovery`].
     pub(crate) has_checks: bool,
+    recovery_task: JoinSet<()>,
     _task: JoinSet<()>,
 }
 
@@ -65,6 +76,9 @@ struct Tracker {
     instances: CacheFollower,
     maintenance: CacheFollower,
     late: watch::Receiver<Late>,
+    protected: watch::Receiver<Protected>,
+    /// Whether the last update had protected instances.
+    was_recovering: bool,
     reported: Reported,
 }
 
@@ -82,19 +96,42 @@ impl Follower {
         let prefix = prefixes.instances.clone();
         task.spawn(late::follow(late::updates(client.clone(), prefix.clone()), late.clone()));
         task.spawn(late::keep_forgetting(move || late::attached(copy.clone(), prefix.clone()), late.clone()));
+        let (sender, protected) = watch::channel(Protected::default());
+        let mut recovery_task = JoinSet::new();
+        recovery_task.spawn(recover(
+            prefixes.clone(),
+            instances.clone(),
+            maintenance.clone(),
+            late.subscribe(),
+            sender,
+        ));
         let mut follower = Follower {
             prefixes,
             instances,
             maintenance,
             late,
             late_seen,
+            protected,
             seen: (0, 0),
             tracker: None,
             has_checks: false,
+            recovery_task,
             _task: task,
         };
         follower.seen = follower.revisions().await;
         Ok(follower)
+    }
+
+    /// Shows the cluster's own list also after an outage, for the commands of operators. Call it before the first read.
+    #[doc(hidden)]
+    pub fn without_recovery(mut self) -> Follower {
+        self.stop_recovery();
+        self
+    }
+
+    fn stop_recovery(&mut self) {
+        self.recovery_task.abort_all();
+        self.protected = watch::channel(Protected::default()).1;
     }
 
     /// The instances, sorted by service and ID. The answer has its age: while the cluster is reachable, this is a few seconds at most.
@@ -103,10 +140,9 @@ impl Follower {
     pub async fn instances(&self) -> Answer<Vec<Instance>> {
         let instances = read(&self.instances, &self.prefixes.instances).await;
         let maintenance = read(&self.maintenance, &self.prefixes.maintenance).await;
+        let keys = self.protected.borrow().restore(instances.value);
         Answer {
-            value: combine(&instances.value, &maintenance.value, &self.late.borrow())
-                .map(|one| one.instance)
-                .collect(),
+            value: combine(&keys, &maintenance.value, &self.late.borrow()).map(|one| one.instance).collect(),
             revision: instances.revision.min(maintenance.revision),
             age: instances.age.max(maintenance.age),
         }
@@ -128,18 +164,22 @@ impl Follower {
                 () = self.instances.changed(self.seen.0) => {}
                 () = self.maintenance.changed(self.seen.1) => {}
                 _ = self.late_seen.changed() => {}
+                Ok(()) = self.protected.changed() => {}
             }
         }
         self.seen = self.revisions().await;
     }
 
     /// Returns the whole list at the first call. Later calls wait until instances have changed, and return only those. So their cost does not
-    /// depend on the length of the list. The result is sorted by service and ID, with removals last. If an instance has changed several
-    /// times, only its latest state is reported.
+    /// depend on the length of the list, except just after an outage. The result is sorted by service and ID, with removals last. If an
+    /// instance has changed several times, only its latest state is reported.
     ///
     /// If the future is dropped, no change is lost. Calls of [`Follower::changed`] have no effect on this method.
     pub async fn changes(&mut self) -> Vec<Change> {
         let is_first = self.tracker.is_none();
+        if is_first && self.has_checks {
+            self.stop_recovery();
+        }
         loop {
             // They are read first, so that the updates have all changes up to them.
             let revisions = self.revisions().await;
@@ -147,9 +187,11 @@ impl Follower {
                 instances: self.instances.follow(),
                 maintenance: self.maintenance.follow(),
                 late: self.late.subscribe(),
+                protected: self.protected.clone(),
+                was_recovering: false,
                 reported: Reported::new(self.has_checks),
             });
-            let instances = tracker.instances.take();
+            let instances = tracker.take_instances(&self.instances);
             let maintenance = tracker.maintenance.take();
             let mut changes = Vec::new();
             self.late.send_if_modified(|late| {
@@ -164,6 +206,7 @@ impl Follower {
                 () = tracker.instances.changed() => {}
                 () = tracker.maintenance.changed() => {}
                 _ = tracker.late.changed() => {}
+                Ok(()) = tracker.protected.changed() => {}
             }
         }
     }
@@ -198,10 +241,65 @@ impl Follower {
     }
 
     async fn empty_answers(&self) -> [Answer<Vec<KeyValue>>; 2] {
-        // No key has this name.
-        let instances = read(&self.instances, &format!("{}/", self.prefixes.instances)).await;
-        [instances, read(&self.maintenance, &format!("{}/", self.prefixes.maintenance)).await]
+        empty_answers(&self.prefixes, &self.instances, &self.maintenance).await
     }
+}
+
+impl Tracker {
+    /// During a recovery and at its end, the update is complete, because instances then change without a change of their keys.
+    fn take_instances(&mut self, cache: &Cache) -> CacheUpdate {
+        let protected = self.protected.borrow_and_update();
+        let was_recovering = mem::replace(&mut self.was_recovering, !protected.is_empty());
+        if was_recovering || self.was_recovering {
+            self.instances = cache.follow();
+        }
+        let mut update = self.instances.take();
+        update.written = protected.restore(update.written);
+        update
+    }
+}
+
+/// Keeps `protected` up to date. It first fills it during the outage, so readers never see a removal before its protection.
+async fn recover(
+    prefixes: Prefixes,
+    instances: Cache,
+    maintenance: Cache,
+    mut late: watch::Receiver<Late>,
+    protected: watch::Sender<Protected>,
+) {
+    let mut recovery = Recovery::default();
+    loop {
+        let [keys, reasons] = empty_answers(&prefixes, &instances, &maintenance).await;
+        let age = keys.age.max(reasons.age);
+        recovery.look_for_outage(age);
+        if !recovery.keeps_instances() {
+            protected.send_if_modified(|protected| recovery.end(protected));
+            sleep(OUTDATED_AFTER.saturating_sub(age)).await;
+            continue;
+        }
+        let keys = read(&instances, &prefixes.instances).await;
+        let reasons = read(&maintenance, &prefixes.maintenance).await;
+        protected.send_if_modified(|protected| {
+            let late = late.borrow_and_update();
+            recovery.update(protected, keys.value, &reasons.value, |lease| late.contains(lease))
+        });
+        tokio::select! {
+            () = instances.changed(keys.revision) => {}
+            () = maintenance.changed(reasons.revision) => {}
+            Ok(()) = late.changed() => {}
+            () = sleep(CHECK_EVERY) => {}
+        }
+    }
+}
+
+async fn empty_answers(
+    prefixes: &Prefixes,
+    instances: &Cache,
+    maintenance: &Cache,
+) -> [Answer<Vec<KeyValue>>; 2] {
+    // No key has this name.
+    let instances = read(instances, &format!("{}/", prefixes.instances)).await;
+    [instances, read(maintenance, &format!("{}/", prefixes.maintenance)).await]
 }
 
 async fn read(cache: &Cache, prefix: &str) -> Answer<Vec<KeyValue>> {

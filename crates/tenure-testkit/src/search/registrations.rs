@@ -20,6 +20,8 @@ const SERVICE: &str = "web";
 const BROKEN: &str = "broken";
 /// Longer than a run, so that only reports change the health.
 const REPORT_TTL: Duration = Duration::from_secs(7200);
+/// After an outage, lists keep missing instances for this long.
+const RECOVERY_TIME_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
@@ -71,7 +73,8 @@ impl Recipe for Registrations {
                 .then_some(())
                 .ok_or_else(|| format!("expected {expected:?}, but the lists are {lists:?}"))
         };
-        world.expect("each list has exactly the healthy instances", are_current).await;
+        let time = world.progress_time_max() + RECOVERY_TIME_MAX;
+        world.expect_within(time, "each list has exactly the healthy instances", are_current).await;
 
         // The next fault meets these changes on their way.
         for (host, wanted) in self.wanted.iter().filter(|_| rand::random()) {

@@ -152,9 +152,18 @@ impl World {
 
     /// Fails unless the condition holds within the time for progress.
     pub(super) async fn expect<C: Checked>(&self, what: &str, check: impl AsyncFnMut() -> C) {
+        self.expect_within(self.progress_time_max(), what, check).await;
+    }
+
+    pub(super) async fn expect_within<C: Checked>(
+        &self,
+        time: Duration,
+        what: &str,
+        check: impl AsyncFnMut() -> C,
+    ) {
         let started = Instant::now();
         tracing::info!("waiting until {what}");
-        eventually_within(self.progress_time_max(), what, check).await;
+        eventually_within(time, what, check).await;
         tracing::info!(took = ?started.elapsed(), "{what}");
     }
 }

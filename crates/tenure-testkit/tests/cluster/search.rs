@@ -50,6 +50,7 @@ fn the_checks_find_a_write_that_is_applied_twice() {
 fn the_checks_of_each_recipe_find_a_host_that_makes_no_progress() {
     let (has_passed, log) = run(&["--from=0", "--seeds=6", "--jobs=1", "--sabotage=hidden-partition"], "off");
     assert!(!has_passed && log.contains("0 passed, 6 failed"), "{log}");
-    assert_eq!(log.matches("timed out after 19s").count(), 6, "{log}");
+    assert_eq!(log.matches("timed out after 19s").count(), 5, "{log}");
+    assert_eq!(log.matches("timed out after 34s").count(), 1, "{log}");
     assert!(log.contains("repeat it: cargo run -p tenure-testkit -- --seed=4 --sabotage=hidden-partition"));
 }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod outages;
+mod recovery;
 mod repairs;
 
 use tenure_agent::services::{Instance, Services, State};

@@ -145,7 +145,11 @@ class Feed(Generic[T]):
                 return
             if not await _catch_up(watches, header.revision):
                 return
-            known, self.confirmed_at = header, max(self.confirmed_at, sent_at)
+            known = header
+            self._confirm(sent_at)
+
+    def _confirm(self, sent_at: float) -> None:
+        self.confirmed_at = max(self.confirmed_at, sent_at)
 
     async def _is_rest_current(self) -> bool:
         """Checks the parts of the copy that do not come from keys."""

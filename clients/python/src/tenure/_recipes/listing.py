@@ -15,7 +15,7 @@ from .._runtime.runner import first
 from .._watch import Watch
 from .._wire import etcd
 from .._wire import leases as wire
-from . import instances
+from . import instances, recovery
 from .following import Feed
 from .instances import INSTANCES, MAINTENANCE, Instance, State
 
@@ -39,6 +39,8 @@ class Listing(Feed[list[Instance]]):
         self._late: set[int] = set()
         self._instances: dict[_Name, Instance] = {}
         self._sorted: tuple[int, list[Instance]] = (-1, [])
+        self._recovery = recovery.Recovery()
+        self._recovery_timer: asyncio.TimerHandle | None = None
 
     def latest(self) -> list[Instance]:
         version, listed = self._sorted
@@ -64,7 +66,9 @@ class Listing(Feed[list[Instance]]):
             for key in keys:
                 if name := instances.name_of(key.key):
                     note(name, key)
-        old, self._instances = self._instances, {name: self._combine(name) for name in self._stored}
+        self._look_for_outage()
+        old = self._instances
+        self._instances = {name: one for name in self._stored.keys() | old.keys() if (one := self._shown(name))}
         self._publish(is_new=not self.version or old != self._instances, confirmed_at=sent_at)
         return response.header
 
@@ -141,14 +145,47 @@ class Listing(Feed[list[Instance]]):
         self._update(names)
 
     def _update(self, names: Iterable[_Name]) -> None:
+        self._look_for_outage()
         is_new = False
         for name in names:
-            if name not in self._stored:
+            if (instance := self._shown(name)) is None:
                 is_new |= self._instances.pop(name, None) is not None
-            elif (instance := self._combine(name)) != self._instances.get(name):
+            elif instance != self._instances.get(name):
                 self._instances[name], is_new = instance, True
+        # The end of a recovery can fall into another outage, so `problem` stays as it is.
         if is_new:
-            self._publish(is_new=True, confirmed_at=self.confirmed_at)
+            self.version += 1
+            self._wake()
+
+    def _confirm(self, sent_at: float) -> None:
+        self._look_for_outage()
+        super()._confirm(sent_at)
+
+    def _look_for_outage(self) -> None:
+        # The copy that a forked child inherits can be old without an outage.
+        if self.is_ready:
+            self._recovery.look_for_outage(now() - self.confirmed_at, now())
+
+    def _shown(self, name: _Name) -> Instance | None:
+        """What the list must have for this name. A kept instance stays as it was."""
+        old = self._instances.get(name)
+        new = self._combine(name) if name in self._stored else None
+        is_lost = (
+            old is not None
+            and old.state is State.HEALTHY
+            and name not in self._maintenance
+            and (new is None or (new.state is State.LATE and self._stored[name][0].state is State.HEALTHY))
+        )
+        if not self._recovery.keeps(name, now(), is_lost=is_lost):
+            return new
+        if self._recovery_timer is None:
+            self._recovery_timer = asyncio.get_running_loop().call_later(recovery.CHECK_EVERY, self._check_kept)
+        return old
+
+    def _check_kept(self) -> None:
+        self._recovery_timer = None
+        if not self.is_closed:
+            self._update(list(self._recovery.kept_since))
 
     def _combine(self, name: _Name) -> Instance:
         (instance, lease), reason = self._stored[name], self._maintenance.get(name)

@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REASON_WAIT_MAX: Duration = Duration::from_secs(3);
 
 pub async fn watch(services: &Services, args: cli::ServiceWatch, out: &mut Out) -> Result<()> {
-    let mut follower = services.follow(args.name.as_deref()).await.map_err(failure)?;
+    let mut follower = services.follow(args.name.as_deref()).await.map_err(failure)?.without_recovery();
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut is_stale = false;
     loop {

@@ -5,7 +5,10 @@ import java.time.Duration;
 import java.util.List;
 import java.util.function.Consumer;
 
-/** The current instances of a service, in memory. While the cluster is unreachable, it keeps the last list. */
+/**
+ * The current instances of a service, in memory. While the cluster is unreachable, it keeps the last list. For up to 15 s after an outage,
+ * healthy instances that become late or disappear stay healthy, so that they can register again.
+ */
 public interface InstanceList extends AutoCloseable {
     /** Returns an immutable list in the order of the IDs. It copies nothing, so you can call this for each request. */
     List<Instance> all();

@@ -15,7 +15,8 @@ import org.jspecify.annotations.Nullable;
 
 /** An immutable snapshot of the instances of services. Another thread builds it, because that would block the event loop too long. */
 final class Listing {
-    static final Listing EMPTY = new Listing(Collections.emptyList(), new IdentityHashMap<>(), Collections.emptyList());
+    static final Listing EMPTY =
+            new Listing(Collections.emptyList(), new IdentityHashMap<>(), Collections.emptyList(), Collections.emptySet());
 
     final List<Instance> all;
     final List<Instance> healthy;
@@ -23,11 +24,15 @@ final class Listing {
     /** Lets the next listing decode only the keys that have changed. */
     private final IdentityHashMap<KeyValue, InstanceView> decoded;
     private final List<Object> sources;
+    /** It can have names without an instance. */
+    private final Set<List<String>> inMaintenance;
 
-    private Listing(List<Instance> all, IdentityHashMap<KeyValue, InstanceView> decoded, List<Object> sources) {
+    private Listing(List<Instance> all, IdentityHashMap<KeyValue, InstanceView> decoded, List<Object> sources,
+            Set<List<String>> inMaintenance) {
         this.all = Collections.unmodifiableList(all);
         this.decoded = decoded;
         this.sources = sources;
+        this.inMaintenance = inMaintenance;
         healthy = Collections.unmodifiableList(
                 all.stream().filter(instance -> instance.state() == Instance.State.HEALTHY).collect(Collectors.toList()));
     }
@@ -48,7 +53,21 @@ final class Listing {
                 instances.add(view.with(lateLeases.contains(kv.getLease()), reasons.get(Arrays.asList(view.service(), view.id()))));
             }
         }
-        return new Listing(instances, views, current);
+        return new Listing(instances, views, current, reasons.keySet());
+    }
+
+    /** A listing with kept instances has no sources, so that {@link #next} does not return it again. */
+    Listing withKept(Recovery recovery, Listing before, long now) {
+        List<Instance> instances = recovery.restore(before.healthy, all, this::hasMaintenance, now);
+        return instances == all ? this : new Listing(instances, decoded, Collections.emptyList(), inMaintenance);
+    }
+
+    boolean hasKept() {
+        return sources.isEmpty() && !all.isEmpty();
+    }
+
+    private boolean hasMaintenance(Instance instance) {
+        return inMaintenance.contains(Arrays.asList(instance.service(), instance.id()));
     }
 
     private static @Nullable InstanceView decode(KeyValue kv) {

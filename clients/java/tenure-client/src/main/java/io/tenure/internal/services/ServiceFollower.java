@@ -30,9 +30,11 @@ final class ServiceFollower implements InstanceList {
     private final LateLeases late;
     private final Observers observers;
     private final Subscription closer;
+    private final Recovery recovery = new Recovery();
     private volatile Listing listing = Listing.EMPTY;
     /** A time at which the listing was current. The copies can be newer. */
-    private volatile long confirmedAt;
+    private volatile long confirmedAt = Clock.now();
+    private Subscription recoveryTimer = () -> {};
     /** Is also set until the copies are loaded. */
     private boolean isBuilding = true;
     private boolean isOutdated;
@@ -87,10 +89,16 @@ final class ServiceFollower implements InstanceList {
         List<KeyValue> reasons = maintenance.keys();
         Set<Long> lateIds = late.ids();
         long confirmed = Math.min(Math.min(keys.confirmedAt(), maintenance.confirmedAt()), late.completeUntil());
-        return Work.aside(core.loop, () -> listing.next(instances, reasons, lateIds)).thenAccept(next -> {
+        recovery.lookForOutage(began - confirmedAt, began);
+        Listing before = listing;
+        return Work.aside(core.loop, () -> before.next(instances, reasons, lateIds).withKept(recovery, before, began)).thenAccept(next -> {
             if (repairCount == repairsBefore) {
                 listing = next;
                 confirmedAt = confirmed;
+                recoveryTimer.close();
+                if (next.hasKept()) {
+                    recoveryTimer = core.loop.after(Recovery.CHECK_EVERY, this::changed);
+                }
                 observers.changed();
             }
         }).whenComplete((done, error) -> rest(Clock.now() - began, repairsBefore));
@@ -143,6 +151,7 @@ final class ServiceFollower implements InstanceList {
         core.loop.execute(() -> {
             closer.close();
             repair.close();
+            recoveryTimer.close();
             late.close();
             keys.close();
             maintenance.close();
