@@ -129,6 +129,8 @@ def test_only_users_of_the_namespace_pass_with_any_method(tenure, visit):
             assert visit(other, method) == Result(401), method
     upload = b"x" * (4 << 20)
     assert visit(session, "POST", body=upload) == passed(session, upload)
+    assert visit(session, headers=[("Cookie", "a=1")]) == passed(session)
+    assert visit(headers=[("Cookie", "a=1"), ("Cookie", f"session={session['token']}")]) == passed(session)
     assert visit(headers=[("Authorization", f"Bearer {session['token']}")]) == passed(session)
     assert visit(session, headers=[("Authorization", "Basic YTpi"), ("Origin", "https://other.example")]) == passed(session)
 

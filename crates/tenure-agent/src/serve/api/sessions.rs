@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use hyper::{
-    StatusCode,
+    HeaderMap, StatusCode,
     header::{COOKIE, HeaderValue, WWW_AUTHENTICATE},
 };
 use serde_json::{Map, Value};
@@ -210,9 +210,7 @@ fn store(call: &Call) -> Result<WebSessions> {
 fn given(call: &Call) -> Result<Vec<SessionId>> {
     let name = &call.agent.settings.session_cookie;
     // Other cookies may contain any bytes.
-    let cookies =
-        call.headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let cookies = cookies
+    let cookies = cookies(&call.headers)
         .filter_map(|cookie| str::from_utf8(cookie).ok()?.trim().strip_prefix(name)?.strip_prefix('='));
     let tokens = bearer(&call.headers)
         .into_iter()
@@ -226,6 +224,16 @@ fn given(call: &Call) -> Result<Vec<SessionId>> {
         return Err(Problem::new(StatusCode::UNAUTHORIZED, text));
     }
     Ok(ids)
+}
+
+/// Envoy joins several `Cookie` headers with commas. But a comma can also be part of a value, so what follows one comes last.
+fn cookies(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    let groups = || {
+        let pairs =
+            headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        pairs.map(|pair| pair.split(|byte| *byte == b','))
+    };
+    groups().flat_map(|group| group.take(1)).chain(groups().flat_map(|group| group.skip(1)))
 }
 
 async fn find(call: &Call, store: &WebSessions) -> Result<WebSession> {

@@ -23,6 +23,23 @@ fn check(agent: &Agent, token: &str) -> Reply {
 }
 
 #[test]
+fn cookies_can_be_joined_with_commas() {
+    let server = Server::start();
+    let agent = Agent::start(&server, &[]);
+    let [alice, bob] = ["alice", "bob"].map(|user| create(&agent, json!({"user": user})));
+    for cookies in [
+        format!("theme=dark,session={alice}"),
+        format!("session={alice}, theme=dark"),
+        format!("a=1; b=2,session={alice},c=3; d=4"),
+        // The value of another cookie cannot replace the session.
+        format!("search=tea,session={bob}; session={alice}"),
+    ] {
+        let reply = agent.anonymous("GET", "/api/v1/session/check").header("Cookie", &cookies).send();
+        assert_eq!(reply.ok().header("Tenure-User"), Some("alice"), "{cookies}");
+    }
+}
+
+#[test]
 fn a_session_is_changed_rotated_and_ended() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
