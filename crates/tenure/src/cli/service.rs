@@ -30,7 +30,8 @@ pub enum Service {
 /// Run a service, check it, and keep it registered while it runs
 ///
 /// The service gets all signals, and its exit code is that of this command. When it ends, it leaves the list at once. If this process is
-/// killed, the service is killed too. After SIGTERM, SIGINT or SIGQUIT, it is listed as critical while it finishes its requests.
+/// killed, the service is killed too. After SIGTERM, SIGINT or SIGQUIT, it is listed as critical at once. The service gets
+/// the signal after --drain, and can then finish its requests.
 ///
 /// A lost lease, a deleted key or a full store never stops the service: it is registered again as soon as possible. After
 /// `service deregister`, it keeps running but is not registered again.
@@ -41,7 +42,7 @@ pub enum Service {
 /// If the store is full, a failing or stopping instance cannot be marked as critical. It leaves the list until there is space.
 ///
 /// If two processes have the same ID, the replaced one keeps running and is still checked. It returns to the list while its successor
-/// fails or is gone, with "stand_in":true in its JSON. Without a port, the default ID is the host name.
+/// fails or is gone, with "stand_in":true in its JSON.
 ///
 /// The first check runs at once. The URL of a check ends at the first comma that is followed by an option. For gRPC with TLS, write
 /// `grpc=https://HOST:PORT/SERVICE`. The TLS options of checks apply to all checks, and --cacert applies only to the cluster.
@@ -77,7 +78,7 @@ pub struct ServiceRegister {
     /// Host name or IP address on which clients connect [default: the address with which this machine connects to the cluster]
     #[arg(long, value_name = "HOST", value_parser = host)]
     pub address: Option<String>,
-    /// ID of the instance. A healthy instance with the same ID is replaced once this one is healthy [default: HOST-PORT]
+    /// ID of the instance. A healthy instance with the same ID is replaced once this one is healthy [default: HOST-PORT, or HOST-pidPID without a port]
     #[arg(long, value_parser = name)]
     pub id: Option<String>,
     /// A check. Can be repeated; then all must pass
@@ -103,7 +104,7 @@ pub struct ServiceRegister {
     ///
     /// Clients move to other instances in this time. A second signal skips the wait. Ctrl-C reaches the service directly, and so does
     /// systemd unless the unit has KillMode=mixed.
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "0s", requires = "command")]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "2s", requires = "command")]
     pub drain: Duration,
     /// How long the service counts as stopping after it gets SIGTERM, SIGINT or SIGQUIT. If it still runs then, its checks decide again
     #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "90s")]

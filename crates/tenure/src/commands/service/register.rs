@@ -1,8 +1,15 @@
 //! `tenure service register`: registers an instance of a service, and keeps it registered. It can also run the service's command.
 
-use std::{convert::Infallible, future::pending, pin::pin, process::ExitStatus, time::Duration};
+use std::{
+    convert::Infallible,
+    future::pending,
+    pin::pin,
+    process::{self, ExitStatus},
+    time::Duration,
+};
 
 use anyhow::Result;
+use rustix::process::Signal;
 use tenure_agent::services::{self, Registration, Services, Status};
 use tenure_client::Client;
 use tokio::{
@@ -14,7 +21,7 @@ use super::failure;
 use crate::{
     child::{Child, Event, Leftovers, Signals, is_stop},
     cli,
-    commands::CLEANUP_TIMEOUT,
+    commands::{CLEANUP_TIMEOUT, host_name},
     duration::show,
     exit::{self, Failure},
     hint,
@@ -55,6 +62,8 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         Some(address) => address,
         None => services::local_address(client).await,
     };
+    // Without a port, only the process tells the workers of one host apart.
+    let id = id.or_else(|| port.is_none().then(|| format!("{}-pid{}", host_name(), process::id())));
     let service = services::Service {
         id,
         port,
@@ -116,13 +125,15 @@ async fn while_running(
 ) -> (ExitStatus, bool) {
     let mut phase = Phase::Serving;
     let mut phase_end = pin!(sleep(Duration::ZERO));
+    let mut held = None;
     let status = loop {
         let will_drain = phase == Phase::Serving && !drain.is_zero();
         child.hold_stop(will_drain);
         phase = tokio::select! {
             event = child.next(signals) => match event {
                 Event::Signal(signal) if !is_stop(signal) => continue,
-                Event::Signal(_) if will_drain => {
+                Event::Signal(signal) if will_drain => {
+                    held = Some(signal);
                     print::note(&format!("draining for {}; another signal stops the service at once", show(drain)));
                     Phase::Draining
                 }
@@ -145,7 +156,8 @@ async fn while_running(
         registration.set_stopping(phase != Phase::Serving);
         phase_end.set(sleep(if phase == Phase::Draining { drain } else { stopping_for }));
     };
-    if phase == Phase::Draining {
+    // SIGINT and SIGQUIT usually come from the terminal, which always signals the service too.
+    if phase == Phase::Draining && held == Some(Signal::TERM) {
         print::warn(
             "the service has ended during --drain; signal only `tenure`, in systemd with KillMode=mixed",
         );

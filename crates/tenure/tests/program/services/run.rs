@@ -32,7 +32,7 @@ fn a_service_leaves_the_list_when_it_ends() {
     let server = Server::start();
     // It ends by itself after a signal that it decides about, and one that it does not.
     let script = "trap 'echo reloaded' HUP; trap 'exit 9' TERM; echo ready; while :; do sleep 0.05; done";
-    let mut web = register(&server, &[], script);
+    let mut web = register(&server, &["--drain=0"], script);
     assert_eq!(web.stdout.line(), "ready");
     lists(&server, &[State::Healthy]);
     web.signal(Signal::HUP);
@@ -69,7 +69,8 @@ fn a_killed_process_is_late_and_then_leaves_the_list() {
 #[test]
 fn a_deregistered_service_keeps_running_and_is_not_registered_again() {
     let server = Server::start();
-    let mut web = register(&server, &["--ttl", "1s"], "trap 'exit 9' TERM; while :; do sleep 0.05; done");
+    let mut web =
+        register(&server, &["--ttl", "1s", "--drain=0"], "trap 'exit 9' TERM; while :; do sleep 0.05; done");
     assert_eq!(server.run(&["service", "deregister", "web", "a"]).1, "web/a: deregistered\n");
     assert_eq!(web.stderr.line(), "web/a was deregistered; the service keeps running");
     assert!(web.is_running());
@@ -83,8 +84,8 @@ fn a_deregistered_service_keeps_running_and_is_not_registered_again() {
 #[test]
 fn the_last_registration_of_an_instance_counts() {
     let server = Server::start();
-    let mut first = register(&server, &["--ttl", "1s", "--tag", "old"], "exec sleep 1000");
-    let mut second = register(&server, &["--tag", "new"], "exec sleep 1000");
+    let mut first = register(&server, &["--ttl", "1s", "--tag", "old", "--drain=0"], "exec sleep 1000");
+    let mut second = register(&server, &["--tag", "new", "--drain=0"], "exec sleep 1000");
     let said = first.stderr.line();
     assert!(said.starts_with("another process has registered web/a; use --id"), "{said}");
     first.signal(Signal::TERM);
@@ -128,7 +129,7 @@ fn a_stopping_service_is_critical_but_a_reloading_one_is_healthy() {
 #[test]
 fn a_service_that_survives_a_stop_signal_is_healthy_again() {
     let server = Server::start();
-    let flags = ["--stopping-for", "500ms", "--check", "command=true"];
+    let flags = ["--drain=0", "--stopping-for", "500ms", "--check", "command=true"];
     let web = register(&server, &flags, "trap '' INT; echo ready; exec sleep 1000");
     assert_eq!(web.stdout.line(), "ready");
     web.signal(Signal::INT);
@@ -165,6 +166,28 @@ fn a_draining_service_gets_only_the_second_stop_signal() {
         web.signal(Signal::USR1);
         assert_eq!((web.wait().code(), &*web.stdout.rest()), (Some(9), ""));
         assert!(!web.stderr.rest().contains("KillMode"));
+    }
+}
+
+#[test]
+fn a_service_drains_by_default_and_ctrl_c_is_no_mistake() {
+    let server = Server::start();
+    let mut web = register(&server, &[], "echo $$; exec sleep 1000");
+    let service = web.stdout.line().parse().expect("a process ID");
+    web.signal(Signal::INT);
+    web.stderr.wait_for("draining for 2s");
+    send_signal(service, Signal::TERM);
+    web.wait();
+    assert!(!web.stderr.rest().contains("KillMode"));
+}
+
+#[test]
+fn workers_without_a_port_have_their_own_ids() {
+    let server = Server::start();
+    let workers = [(); 2].map(|()| server.spawn(&["service", "register", "web"]));
+    let listed = lists(&server, &[State::Healthy, State::Healthy]);
+    for worker in &workers {
+        assert!(listed.iter().any(|one| one.id.ends_with(&format!("-pid{}", worker.id()))), "{listed:?}");
     }
 }
 
