@@ -4,6 +4,7 @@ mod command;
 mod grpc;
 mod http;
 mod redirect;
+mod request_first;
 #[cfg(test)]
 pub(super) mod script;
 

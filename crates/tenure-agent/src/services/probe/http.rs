@@ -17,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{
     HttpRequest, Level, Outcome, ProbeOptions, READ_BYTES_MAX, Redirects, Server, connect,
     redirect::{Hop, is_redirect},
+    request_first::RequestFirst,
 };
 
 /// Browsers accept these characters in URLs, and encode them, like all that are not ASCII.
@@ -24,6 +25,9 @@ const ENCODED: &AsciiSet = &CONTROLS.add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// As in Consul, the tenth redirect is a failure.
 const REQUESTS_MAX: usize = 10;
+
+/// Consul limits only the size of the headers. hyper allows 100 by default, and reserves 64 bytes for each while it parses.
+const HEADER_COUNT_MAX: usize = 4096;
 
 struct Reply {
     status: StatusCode,
@@ -121,7 +125,15 @@ async fn send(
     request: Request<Full<Bytes>>,
     shows_body: bool,
 ) -> Result<Reply, String> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
+    // A check is about the status, so it tolerates the headers that browsers and Consul tolerate.
+    let (mut sender, connection) = http1::Builder::new()
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .allow_spaces_after_header_name_in_responses(true)
+        .ignore_invalid_headers_in_responses(true)
+        .max_headers(HEADER_COUNT_MAX)
+        .handshake(TokioIo::new(RequestFirst::new(stream)))
+        .await
+        .map_err(failed)?;
     let exchange = async {
         let response = sender.send_request(request).await.map_err(failed)?;
         let status = response.status();
@@ -156,8 +168,34 @@ fn failed(error: hyper::Error) -> String {
 #[cfg(test)]
 mod tests {
     use tenure_client::Tls;
+    use tokio::io::{AsyncWriteExt, duplex};
 
     use super::*;
+
+    /// The server has sent its response before the check starts.
+    async fn status_of(response: &str, has_closed: bool) -> Result<u16, String> {
+        let (client, mut server) = duplex(1 << 20);
+        server.write_all(response.as_bytes()).await.unwrap();
+        let _open = (!has_closed).then_some(server);
+        send(client, Request::new(Full::default()), true).await.map(|reply| reply.status.as_u16())
+    }
+
+    #[tokio::test]
+    async fn a_server_can_answer_and_close_without_reading() {
+        for has_closed in [false, true] {
+            assert_eq!(status_of("HTTP/1.1 200 OK\r\n\r\n", has_closed).await, Ok(200));
+        }
+        for response in ["", "HTTP/1.1 200", "SSH-2.0-OpenSSH\r\n"] {
+            assert!(status_of(response, true).await.is_err(), "{response}");
+        }
+    }
+
+    #[tokio::test]
+    async fn odd_headers_do_not_fail_a_check() {
+        for headers in ["A: b;\r\n c\r\n", "A : b\r\n", "A b: c\r\n", "A: b\n", &"A: b\r\n".repeat(2000)] {
+            assert_eq!(status_of(&format!("HTTP/1.1 200 OK\r\n{headers}\r\n"), false).await, Ok(200));
+        }
+    }
 
     #[test]
     fn only_the_own_host_of_a_trusted_check_is_exempt_from_the_reach() {
