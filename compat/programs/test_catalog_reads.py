@@ -32,6 +32,7 @@ FILTERS = {
     "not (Service.ID == a or Service.ID == b) and not not Service.Port != -1": "c",
     r'Service.ID == "\x61" or Service.ID == "\u0062" or Service.ID == "\143"': "abc",
     r"Node.Node matches `(?i)^NODE\b-\d$`": "ab",
+    r"Node.Node matches `^\Qnode\E[\pN-.ü]\d{id}?|^\pL+[\d-.]\d$`": "ab",
     'Service.Kind == "" and Service.Connect.Native == false and Service.Proxy.Upstreams is empty': "abc",
     "Service.Weights.Passing == 1 and Node.Meta.rack == 2": "c",
 }

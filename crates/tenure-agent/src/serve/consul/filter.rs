@@ -5,6 +5,7 @@
 
 mod condition;
 mod parser;
+mod pattern;
 pub(super) mod shape;
 #[cfg(test)]
 mod tests;
@@ -18,10 +19,13 @@ use self::{condition::Condition, shape::Shape};
 const BYTES_MAX: usize = 8 * 1024;
 const PATTERN_COUNT_MAX: usize = 16;
 
+/// For all compiled regular expressions of a filter.
+const PATTERN_BYTES_MAX: usize = 512 * 1024;
+
 /// For parentheses and `not`. The parser and the evaluation are recursive.
 const DEPTH_MAX: usize = 32;
 
-/// See [`Condition::cost`]. It allows the largest regular expression on the longest output of a check.
+/// See [`Condition::cost`]. It allows a regular expression with 3,900 states on the longest output of a check.
 const ROW_COST_MAX: u64 = 16_000_000;
 
 pub(super) enum Filter {

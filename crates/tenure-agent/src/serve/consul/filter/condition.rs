@@ -1,20 +1,9 @@
 //! One condition of a filter. This file checks it against the shape of the rows, and evaluates it on the JSON of a row.
 
-use std::error::Error;
-
-use regex_automata::{
-    nfa::thompson::{self, pikevm::PikeVM},
-    util::syntax,
-};
+use regex_automata::nfa::thompson::pikevm::PikeVM;
 use serde_json::Value;
 
-use super::shape::Shape;
-
-/// The size of a compiled regular expression. The time of a search is at most proportional to this size times the length of the text.
-const PATTERN_BYTES_MAX: usize = 32 * 1024;
-
-/// The compiler of regular expressions is recursive.
-const PATTERN_DEPTH_MAX: u32 = 32;
+use super::{pattern, shape::Shape};
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Operator {
@@ -61,6 +50,7 @@ impl Condition {
         operator: Operator,
         is_negated: bool,
         value: String,
+        pattern_bytes_left: &mut usize,
     ) -> Result<Condition, String> {
         let mut shape = row;
         let mut steps = Vec::new();
@@ -82,7 +72,7 @@ impl Condition {
         }
         Ok(Condition {
             steps,
-            test: Test::new(shape, operator, value)?,
+            test: Test::new(shape, operator, value, pattern_bytes_left)?,
             is_negated,
             reads_details,
             reads_node_meta,
@@ -129,7 +119,12 @@ impl Step {
 }
 
 impl Test {
-    fn new(shape: &Shape, operator: Operator, value: String) -> Result<Test, String> {
+    fn new(
+        shape: &Shape,
+        operator: Operator,
+        value: String,
+        pattern_bytes_left: &mut usize,
+    ) -> Result<Test, String> {
         Ok(match (operator, shape) {
             (Operator::Equals, Shape::Text) => Test::EqualsText(value),
             (Operator::Equals, Shape::Number) => {
@@ -144,7 +139,9 @@ impl Test {
             (Operator::In | Operator::Contains, Shape::List(Shape::Text)) => Test::HasItem(value),
             (Operator::In | Operator::Contains, Shape::Map(_)) => Test::HasKey(value),
             (Operator::IsEmpty, Shape::List(_) | Shape::Map(_)) => Test::IsEmpty,
-            (Operator::Matches, Shape::Text) => Test::Matches(Box::new(compile(&value)?)),
+            (Operator::Matches, Shape::Text) => {
+                Test::Matches(Box::new(pattern::compile(&value, pattern_bytes_left)?))
+            }
             _ => return Err(format!("the operator does not fit its type; {}", usage(shape))),
         })
     }
@@ -176,25 +173,6 @@ fn text_len(value: &Value, steps: &[Step]) -> usize {
 
 fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// The expression matches bytes. So `\d`, `\w` and `\b` mean ASCII, as in Go, and the program needs no Unicode tables.
-fn compile(pattern: &str) -> Result<PikeVM, String> {
-    let compiled = PikeVM::builder()
-        .syntax(syntax::Config::new().unicode(false).utf8(false).nest_limit(PATTERN_DEPTH_MAX))
-        .thompson(
-            thompson::Config::new()
-                .utf8(false)
-                .which_captures(thompson::WhichCaptures::Implicit)
-                .nfa_size_limit(Some(PATTERN_BYTES_MAX)),
-        )
-        .build(pattern);
-    compiled.map_err(|error| {
-        // The earlier lines of a syntax error repeat the pattern without escapes.
-        let why = error.source().unwrap_or(&error).to_string();
-        let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("invalid regular expression {pattern:?}: {why}")
-    })
 }
 
 /// What a filter can do with a value of this shape.

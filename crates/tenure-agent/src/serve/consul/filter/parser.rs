@@ -1,7 +1,7 @@
 //! Builds a [`Filter`] from its tokens. `not` has the highest precedence, and `or` the lowest.
 
 use super::{
-    DEPTH_MAX, Filter, PATTERN_COUNT_MAX,
+    DEPTH_MAX, Filter, PATTERN_BYTES_MAX, PATTERN_COUNT_MAX,
     condition::{Condition, Operator},
     shape::Shape,
     tokens::Token,
@@ -25,10 +25,11 @@ struct Parser<'a> {
     rest: &'a [Token],
     row: &'static Shape,
     pattern_count: usize,
+    pattern_bytes_left: usize,
 }
 
 pub(super) fn parse(tokens: &[Token], row: &'static Shape) -> Result<Filter, String> {
-    let mut parser = Parser { rest: tokens, row, pattern_count: 0 };
+    let mut parser = Parser { rest: tokens, row, pattern_count: 0, pattern_bytes_left: PATTERN_BYTES_MAX };
     let filter = parser.or(0)?;
     if parser.rest.is_empty() { Ok(filter) } else { Err(parser.expected("`and` or `or`")) }
 }
@@ -82,7 +83,7 @@ impl<'a> Parser<'a> {
         if self.pattern_count > PATTERN_COUNT_MAX {
             return Err(format!("must not have more than {PATTERN_COUNT_MAX} regular expressions"));
         }
-        Condition::new(self.row, selector, operator, is_negated, value)
+        Condition::new(self.row, selector, operator, is_negated, value, &mut self.pattern_bytes_left)
             .map_err(|why| format!("selector {:?}: {why}", selector.join(".")))
     }
 

@@ -43,6 +43,44 @@ fn conditions_follow_the_type_of_their_selector() {
     }
 }
 
+/// The expected results are those of Go's package `regexp`.
+#[test]
+fn regular_expressions_have_the_syntax_of_go() {
+    for (pattern, matching, other) in [
+        (r"^[\w-.]+$", "web-1.a", "wéb"),
+        (r"^\Qa.b\E+\Q(", "a.bb(", "axb("),
+        ("^/users/{id}$", "/users/{id}", "/users/"),
+        ("^a{,2}b{01}c{ 1}$", "a{,2}b{01}c{ 1}", "abc"),
+        ("^a{2}b{1,}?c{0,1}$", "aabb", "aabcc"),
+        ("^Z.r[^x]ch$", "Zürïch", "Z\nrich"),
+        ("(?i)^Z[uü]RICH$", "zÜrich", "zorich"),
+        (r"(?i)^\W$", "é", "\u{212a}"),
+        (r"^\<2\>\_\ $", "<2>_ ", "2_ "),
+        (r"^\101\x42\x{e9}\0\v$", "ABé\0\x0b", "AB"),
+        (r"^\s\D\S$", "\x0céé", "\x0béé"),
+        (r"^\pL\p{Greek}\PN\p{^Lu}[\p{Nd}]$", "éλ-a٣", "éλ-A٣"),
+        ("^[][a&&b~~]+$", "][&~a", "c"),
+        ("^[+--][a-]$", ",-", "a-"),
+        ("^[[:alpha:][:digit:]][[:^space:]]$", "1é", "é1"),
+        (r"\bé|a\b", "aé", " é"),
+        (r"\B", "é", "aéa"),
+        ("^(?P<1>a)(?<1>b)(?)$", "ab", "a"),
+        ("^(a(?i)b|c)d$", "Cd", "CD"),
+        ("(?ms)^a.b$(?-m:$)", "\na\nb", "a\nb\n"),
+        (r"\Aa|b\z", "cb", "ba"),
+    ] {
+        let filter = parse(&format!("Node.Node matches `{pattern}`")).expect(pattern);
+        let accepts = |text| filter.accepts(&json!({"Node": {"Node": text}}));
+        assert_eq!([accepts(matching), accepts(other)], [true, false], "{pattern}");
+    }
+    for pattern in
+        r"a) [a [] [b-a] [a-\d] [[:a:]] * a** a{1001} a{2,1} \ \1 \e \xg \p{a} \p{L (?x) (?i-) (?=a) (?P<>a)"
+            .split(' ')
+    {
+        assert_refused(&format!("Node.Node matches `{pattern}`"), "invalid regular expression");
+    }
+}
+
 #[test]
 fn errors_name_the_mistake() {
     for (text, why) in [
@@ -81,6 +119,9 @@ fn length_depth_and_patterns_are_limited() {
     assert_refused(&deep(DEPTH_MAX + 1), "32 levels");
     assert_refused(&"not ".repeat(2000), "32 levels");
     assert_refused(&patterns(PATTERN_COUNT_MAX + 1), "16 regular expressions");
+    assert!(parse(r"Node.ID matches `^.{1,1000}\pL+$`").is_ok());
+    assert_refused(&["Node.ID matches `.{1,1000}`"; 4].join(" or "), "limit");
+    assert_refused(&format!("Node.ID matches `(?i)[{}]`", r"\pL".repeat(2000)), "limit");
     assert_refused("Node.ID matches `((a{999}){999}){999}`", "limit");
     assert_refused(&format!("Node.ID matches `{}a{}`", "(".repeat(4000), ")".repeat(4000)), "nested");
 }
