@@ -116,6 +116,8 @@ if runs grpc_xds; then
 		nice go build -C "$root/compat/xds" -trimpath -tags xds -o "$scratch/bin/grpc-$program" "./$program"
 	done
 	PATH="$scratch/bin:$PATH"
+	GRPC_PYTHON="$("$install" pip "$tests/grpcio.txt")/python3"
+	export GRPC_PYTHON
 fi
 if runs boot; then
 	nice mvn -q -B -f "$root/clients/java" -Pshop install

@@ -1,8 +1,11 @@
 """Envoy follows services through the agent. The tests run the commands of docs/guides/envoy.md, and name ports as that page does."""
 
 import re
+import resource
 import socket
+import sys
 from collections import defaultdict
+from contextlib import ExitStack
 
 import pytest
 import requests
@@ -152,6 +155,48 @@ def test_envoy_closes_idle_connections_to_instances(guide, raw_instance):
         read_head(connection)
         connection.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
         wait_for("the idle timeout", lambda: guide.envoys[-1].stat("cluster.raw.upstream_cx_idle_timeout"))
+
+
+# It starts a response on each connection, and never ends it.
+EVENT_SERVER = """
+import socket, sys
+server, connections = socket.create_server(("127.0.0.1", int(sys.argv[1])), backlog=1000), []
+print("listening", flush=True)
+while True:
+    connections.append(server.accept()[0])
+    connections[-1].recv(4096)
+    connections[-1].sendall(b"HTTP/1.1 200 OK\\r\\nTransfer-Encoding: chunked\\r\\n\\r\\n")
+"""
+
+
+def test_ten_thousand_requests_are_open_at_once(guide):
+    # Envoy needs two descriptors for each request.
+    _, file_count_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (file_count_max, file_count_max))
+    count = min(10_000, file_count_max // 2 - 100)
+    server = guide.processes.start("events", sys.executable, "-c", EVENT_SERVER, str(guide.ports[8084]))
+    server.wait_for("the server to listen", server.lines)
+    guide.run("tenure service register events --port 8084 &")
+    guide.add_proxy("events")
+    guide.envoys[-1].wait_for_healthy("events", guide.ports[8084])
+    with ExitStack() as stack:
+        for _ in range(count):
+            connection = stack.enter_context(socket.create_connection(("127.0.0.1", guide.ports[8070]), DEADLINE_SECONDS))
+            connection.sendall(b"GET / HTTP/1.1\r\nHost: events\r\n\r\n")
+            assert read_head(connection)[0] == "HTTP/1.1 200 OK"
+        assert guide.envoys[-1].stat("cluster.events.upstream_rq_active") == count
+
+
+def test_an_instance_can_listen_on_any_address_of_its_host(guide):
+    hosts = {found[4][0] for found in socket.getaddrinfo("localhost", 0)}
+    ports = dict(zip((8084, 8085), hosts, strict=False))
+    for port, host in ports.items():
+        guide.run(f"""
+            mkdir {port} && echo {port} > {port}/index.html
+            tenure service register web --address localhost --port {port} --check tcp,every=1s -- \
+                python3 -m http.server --bind {host} --directory {port} {port} 2> {port}.log &
+        """)
+    guide.expect(*INSTANCES, *ports)
 
 
 def test_an_instance_needs_its_application_and_its_sidecar(guide):

@@ -1,10 +1,13 @@
-"""grpc-go and grpc-java find services through the agent's xDS port. The clients are compat/xds/client and compat/grpc-java."""
+"""gRPC finds services through the agent's xDS port. The clients are compat/xds/client, compat/grpc-java and compat/xds/client.py."""
 
+import os
 import re
 import shutil
 import signal
+import socket
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 import requests
@@ -15,7 +18,7 @@ from processes import run
 from snippets import DOCS, code_blocks
 from waiting import DEADLINE_SECONDS, wait_for
 
-pytestmark = pytest.mark.parametrize("language", ["go", "java"])
+with_python = pytest.mark.parametrize("language", ["go", "java", "python"])
 
 BOOTSTRAP, TRUST_STORE = code_blocks("gRPC clients", DOCS / "guides" / "envoy.md")
 # The number of gRPC's status.
@@ -27,7 +30,11 @@ class Client:
 
     def __init__(self, processes, language, setup):
         self.port = free_port()
-        program = ["grpc-client"] if language == "go" else [*java("grpc-java"), "tenure.Client"]
+        program = {
+            "go": ["grpc-client"],
+            "java": [*java("grpc-java"), "tenure.Client"],
+            "python": [os.environ["GRPC_PYTHON"], Path(__file__).parents[1] / "xds" / "client.py"],
+        }[language]
         self.process = processes.start(language, "sh", "-ec", setup + 'exec "$@"', "sh", *program, str(self.port))
 
     def call(self, service, method="Port"):
@@ -66,9 +73,9 @@ class Mesh:
     def client(self, flags="", setup=""):
         return Client(self.processes, self.language, BOOTSTRAP.replace("127.0.0.1:8502", f"{self.address} {flags}") + setup)
 
-    def backend(self):
+    def backend(self, host="127.0.0.1"):
         port = free_port()
-        process = self.processes.start("backend", "grpc-backend", str(port))
+        process = self.processes.start("backend", "grpc-backend", str(port), host)
         process.wait_for("the backend to listen", process.lines)
         return port
 
@@ -95,6 +102,11 @@ class Mesh:
         return "".join(file.read_text() for file in self.processes.directory.glob(f"*-{self.agent.node}.err"))
 
 
+@pytest.fixture(params=["go", "java"])
+def language(request):
+    return request.param
+
+
 @pytest.fixture
 def mesh(tenure, language):
     mesh = Mesh(tenure, language)
@@ -113,6 +125,35 @@ def test_calls_go_to_the_instances_of_their_service_in_turn(mesh):
     # This update does not mention `orders`.
     client.wait_for_ports("stock", stock, mesh.run("stock"))
     assert set(client.ports("orders")) == set(orders)
+
+
+@with_python
+def test_ten_thousand_calls_are_open_at_once(mesh):
+    port = mesh.run("orders")
+    client = mesh.client()
+    client.wait_for_ports("orders", port)
+    assert client.call("orders", "Gather/10000").text == str(port)
+
+
+@with_python
+def test_one_process_calls_a_hundred_services(mesh):
+    port = mesh.backend()
+    services = [f"service-{number}" for number in range(100)]
+    for service in services:
+        mesh.register(service, port)
+    wait_for("the registrations", lambda: all(map(mesh.listed, services)))
+    client = mesh.client()
+    client.wait_for_ports(services[0], port)
+    with ThreadPoolExecutor(len(services)) as pool:
+        assert {response.text for response in pool.map(client.call, services)} == {str(port)}
+
+
+@with_python
+def test_an_instance_can_listen_on_any_address_of_its_host(mesh):
+    hosts = {found[4][0] for found in socket.getaddrinfo("localhost", 0)}
+    ports = [mesh.register("orders", mesh.backend(host), Address="localhost") for host in hosts]
+    wait_for("the registrations", lambda: len(mesh.listed("orders")) == len(ports))
+    mesh.client().wait_for_ports("orders", *ports)
 
 
 def test_calls_follow_the_weights_of_healthy_instances(mesh):

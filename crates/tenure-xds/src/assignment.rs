@@ -1,6 +1,11 @@
 //! Encodes the endpoints of a service. Clients reject a whole assignment for one invalid endpoint, so any input gives a valid result.
 
-use std::{cmp::Reverse, net::SocketAddr};
+use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
+    mem,
+    net::{IpAddr, SocketAddr},
+};
 
 use bytes::Bytes;
 use prost::Message;
@@ -10,9 +15,11 @@ use crate::proto;
 /// Weights with a larger sum are scaled down. It leaves room to round small ones up to 1, within the signed 32 bits of Java.
 const WEIGHT_SUM_MAX: u64 = 1 << 30;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     pub address: SocketAddr,
+    /// Other addresses of the same server, with the same port. Clients try them if they cannot connect to the first one.
+    pub fallbacks: Vec<IpAddr>,
     pub health: Health,
     pub weight: u32,
 }
@@ -37,14 +44,50 @@ pub fn assignment(name: &str, mut endpoints: Vec<Endpoint>) -> Bytes {
             one.health = one.health.max(Health::Draining);
         }
     }
-    endpoints.sort_unstable_by_key(|one| (one.address, one.health, Reverse(one.weight)));
+    endpoints.sort_unstable_by(|a, b| rank(a).cmp(&rank(b)));
     endpoints.dedup_by_key(|one| one.address);
+    remove_repeated_fallbacks(&mut endpoints);
     scale_weights(&mut endpoints);
     endpoints.sort_unstable_by_key(|one| (one.weight, one.address));
     let localities = endpoints.chunk_by(|a, b| a.weight == b.weight).map(locality).collect();
     proto::ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: localities }
         .encode_to_vec()
         .into()
+}
+
+/// grpc-java ignores fallbacks by default, so it gets each as an endpoint. It calls only those to which it can connect.
+pub(crate) fn with_fallbacks_as_endpoints(assignment: Bytes) -> Bytes {
+    let mut decoded = proto::ClusterLoadAssignment::decode(assignment).expect("this crate has encoded it");
+    for locality in &mut decoded.endpoints {
+        let mut added = Vec::new();
+        for one in &mut locality.lb_endpoints {
+            let endpoint = one.endpoint.as_mut().expect("`to_proto` sets it");
+            for proto::AdditionalAddress { address } in mem::take(&mut endpoint.additional_addresses) {
+                let endpoint = Some(proto::Endpoint { address, additional_addresses: Vec::new() });
+                added.push(proto::LbEndpoint { endpoint, ..*one });
+            }
+        }
+        locality.lb_endpoints.append(&mut added);
+    }
+    decoded.encode_to_vec().into()
+}
+
+/// The best endpoint of an address comes first.
+fn rank(one: &Endpoint) -> impl Ord {
+    (one.address, one.health, Reverse(one.weight), Reverse(&one.fallbacks))
+}
+
+/// gRPC rejects an assignment that has any address twice. The endpoints must be sorted by address.
+fn remove_repeated_fallbacks(endpoints: &mut [Endpoint]) {
+    let mut used = BTreeSet::new();
+    for index in 0..endpoints.len() {
+        let mut fallbacks = mem::take(&mut endpoints[index].fallbacks);
+        fallbacks.retain(|ip| {
+            let address = SocketAddr::new(ip.to_canonical(), endpoints[index].address.port());
+            endpoints.binary_search_by_key(&address, |one| one.address).is_err() && used.insert(address)
+        });
+        endpoints[index].fallbacks = fallbacks;
+    }
 }
 
 fn scale_weights(endpoints: &mut [Endpoint]) {
@@ -66,18 +109,22 @@ fn locality(endpoints: &[Endpoint]) -> proto::LocalityLbEndpoints {
     }
 }
 
-fn to_proto(&Endpoint { address, health, weight }: &Endpoint) -> proto::LbEndpoint {
-    let socket =
-        proto::SocketAddress { address: address.ip().to_string(), port_value: address.port().into() };
+fn to_proto(Endpoint { address, fallbacks, health, weight }: &Endpoint) -> proto::LbEndpoint {
+    let with_port = |ip: IpAddr| {
+        let socket = proto::SocketAddress { address: ip.to_string(), port_value: address.port().into() };
+        Some(proto::Address { socket_address: Some(socket) })
+    };
+    let additional_addresses =
+        fallbacks.iter().map(|ip| proto::AdditionalAddress { address: with_port(*ip) }).collect();
     let health = match health {
         Health::Healthy => proto::HealthStatus::Healthy,
         Health::Draining => proto::HealthStatus::Draining,
         Health::Unhealthy => proto::HealthStatus::Unhealthy,
     };
     proto::LbEndpoint {
-        endpoint: Some(proto::Endpoint { address: Some(proto::Address { socket_address: Some(socket) }) }),
+        endpoint: Some(proto::Endpoint { address: with_port(address.ip()), additional_addresses }),
         health_status: health.into(),
-        load_balancing_weight: Some(proto::UInt32Value { value: weight }),
+        load_balancing_weight: Some(proto::UInt32Value { value: *weight }),
     }
 }
 
@@ -86,10 +133,10 @@ mod tests {
     use super::{Health::*, *};
 
     fn encode(endpoints: &[(&str, Health, u32)]) -> Bytes {
-        let endpoint = |&(address, health, weight): &(&str, _, _)| Endpoint {
-            address: address.parse().unwrap(),
-            health,
-            weight,
+        let endpoint = |&(addresses, health, weight): &(&str, _, _)| {
+            let mut addresses = addresses.split(' ');
+            let address = addresses.next().unwrap().parse().unwrap();
+            Endpoint { address, fallbacks: addresses.map(|ip| ip.parse().unwrap()).collect(), health, weight }
         };
         assignment("web", endpoints.iter().map(endpoint).collect())
     }
@@ -131,6 +178,18 @@ mod tests {
         {
             assert_eq!(encode(&[other, best]), encode(&[best]));
         }
+    }
+
+    #[test]
+    fn no_fallback_repeats_an_address() {
+        let healthy = |all: &[&str]| encode(&Vec::from_iter(all.iter().map(|one| (*one, Healthy, 1))));
+        let both = healthy(&["192.0.2.1:80 ::1"]);
+        assert_ne!(both, healthy(&["192.0.2.1:80"]));
+        assert_eq!(both, healthy(&["192.0.2.1:80", "192.0.2.1:80 ::1 ::1"]));
+        assert_eq!(
+            healthy(&["192.0.2.2:80 ::1 ::2", "192.0.2.1:80 ::1", "[::2]:80", "192.0.2.1:81 ::1"]),
+            healthy(&["192.0.2.2:80", "192.0.2.1:80 ::1", "[::2]:80", "192.0.2.1:81 ::1"])
+        );
     }
 
     #[test]

@@ -11,7 +11,11 @@ const HTTP_OPTIONS_URL: &str = "type.googleapis.com/envoy.extensions.upstreams.h
 const ROUTER_URL: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";
 
 /// A request fails if the instance closes its idle connection at that moment. gunicorn does so after 2 s, so Envoy must be earlier.
-const IDLE_TIMEOUT: proto::Duration = proto::Duration { seconds: 1 };
+/// Before 1.38, Envoy also applies this timeout while it connects, and TCP repeats a lost first packet only after 1 s.
+const IDLE_TIMEOUT: proto::Duration = proto::Duration { seconds: 1, nanos: 500_000_000 };
+
+/// Circuit breakers cannot be turned off. This is the largest threshold that fits the signed 32 bits of Java.
+const UNLIMITED: Option<proto::UInt32Value> = Some(proto::UInt32Value { value: i32::MAX.cast_unsigned() });
 
 const VERSION_BYTES_MAX: usize = 64;
 
@@ -67,11 +71,19 @@ pub(crate) fn cluster(name: &str) -> Bytes {
     };
     // By default, Envoy ignores health if less than half of the endpoints are healthy.
     let healthy_panic_threshold = Some(proto::Percent { value: 0.0 });
+    // By default, Envoy and gRPC refuse more than 1,024 open requests for a cluster, and Envoy more than 3 retries at a time.
+    let thresholds = proto::Thresholds {
+        max_connections: UNLIMITED,
+        max_pending_requests: UNLIMITED,
+        max_requests: UNLIMITED,
+        max_retries: UNLIMITED,
+    };
     let service_name = service_of_alias(name).unwrap_or_default().to_owned();
     let cluster = proto::Cluster {
         name: name.to_owned(),
         r#type: proto::DiscoveryType::Eds.into(),
         eds_cluster_config: Some(proto::EdsClusterConfig { eds_config: Some(source), service_name }),
+        circuit_breakers: Some(proto::CircuitBreakers { thresholds: vec![thresholds] }),
         common_lb_config: Some(proto::CommonLbConfig { healthy_panic_threshold }),
         typed_extension_protocol_options: Some(http_options()),
     };
@@ -113,4 +125,28 @@ pub(crate) fn listener(name: &str, cluster: &str) -> Bytes {
 
 pub(crate) fn any(type_url: &'static str, value: Bytes) -> proto::Any {
     proto::Any { type_url: type_url.into(), value }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_does_not_limit_open_requests() {
+        let breakers = proto::Cluster::decode(cluster("web")).unwrap().circuit_breakers.unwrap();
+        let proto::Thresholds { max_connections, max_pending_requests, max_requests, max_retries } =
+            breakers.thresholds[0];
+        for limit in [max_connections, max_pending_requests, max_requests, max_retries] {
+            assert_eq!(i32::try_from(limit.unwrap().value), Ok(i32::MAX));
+        }
+    }
+
+    #[test]
+    fn idle_connections_end_after_a_repeated_syn_and_before_gunicorn_closes_them() {
+        let entry = proto::Cluster::decode(cluster("web")).unwrap().typed_extension_protocol_options.unwrap();
+        let options = proto::HttpProtocolOptions::decode(entry.value.unwrap().value).unwrap();
+        let timeout = options.common_http_protocol_options.unwrap().idle_timeout.unwrap();
+        let timeout_ms = timeout.seconds * 1000 + i64::from(timeout.nanos) / 1_000_000;
+        assert!((1250..=1750).contains(&timeout_ms), "{timeout_ms}");
+    }
 }

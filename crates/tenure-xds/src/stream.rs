@@ -11,6 +11,7 @@ use std::{collections::BTreeSet, mem, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
+    assignment::with_fallbacks_as_endpoints,
     error::RequestError,
     pool::{Pool, WILDCARD},
     proto::{DiscoveryRequest, DiscoveryResponse},
@@ -122,7 +123,7 @@ impl Stream {
 
     /// Call it after each request and each change of the source, until it returns `None`.
     pub fn next_response(&mut self, source: &mut dyn Source) -> Option<(Kind, DiscoveryResponse)> {
-        let (kind, resources) =
+        let (kind, mut resources) =
             Kind::ALL.into_iter().find_map(|kind| Some((kind, self.take_due(kind, source)?)))?;
         self.response_count += 1;
         let nonce = self.response_count.to_string();
@@ -132,7 +133,8 @@ impl Stream {
         let version_info = format!("{}-{nonce}", source.version());
         if kind == Kind::Endpoints && self.is_java {
             let listeners = &mut self.subscriptions[Kind::Listeners as usize];
-            for assignment in &resources {
+            for assignment in &mut resources {
+                *assignment = with_fallbacks_as_endpoints(mem::take(assignment));
                 listeners.is_due |=
                     self.routes.follow(assignment, &version_info) && !listeners.names.is_empty();
             }

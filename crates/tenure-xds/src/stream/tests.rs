@@ -317,11 +317,28 @@ fn java_gets_a_new_alias_whenever_the_last_healthy_endpoint_goes() {
         (Health::Healthy, "a/7-3"),
         (Health::Unhealthy, "a/7-7"),
     ] {
-        client.services.endpoints = vec![Endpoint { address: "[::1]:1".parse().unwrap(), health, weight: 1 }];
+        client.services.endpoints =
+            vec![Endpoint { address: "[::1]:1".parse().unwrap(), fallbacks: Vec::new(), health, weight: 1 }];
         client.change("a");
         client.ask(Endpoints, "a");
         client.ask(Listeners, "a");
         assert_eq!(client.last[2].resources[0].value, resources::listener("a", cluster));
+    }
+}
+
+#[test]
+fn only_java_gets_fallbacks_as_endpoints() {
+    for (user_agent, expected) in [("envoy", vec![1]), (JAVA_USER_AGENT, vec![0, 0])] {
+        let mut client = Client::new("");
+        let address = "127.0.0.1:1".parse().unwrap();
+        let fallbacks = vec!["::1".parse().unwrap()];
+        client.services.endpoints = vec![Endpoint { address, fallbacks, health: Health::Healthy, weight: 1 }];
+        let node = Some(proto::Node { user_agent_name: user_agent.to_owned(), ..Default::default() });
+        client.send(DiscoveryRequest { node, ..request(Endpoints, "a", "") }).unwrap();
+        client.responses();
+        let sent = proto::ClusterLoadAssignment::decode(&*client.last[1].resources[0].value).unwrap();
+        let endpoints = sent.endpoints[0].lb_endpoints.iter().flat_map(|one| &one.endpoint);
+        assert_eq!(Vec::from_iter(endpoints.map(|one| one.additional_addresses.len())), expected);
     }
 }
 

@@ -13,9 +13,15 @@ use tokio::{
 use super::{Server, call::Call, log::Peer, stream};
 use crate::serve::ports::{HANDSHAKE_TIME_MAX, Stream};
 
-/// Envoy and gRPC need one.
-const STREAM_COUNT_MAX: u32 = 16;
 const HEADER_BYTES_MAX: u32 = 16 << 10;
+
+/// A connection is closed after this many streams that were not admitted. Each stays in memory until the client reads its status, and
+/// anyone can open them.
+const REFUSED_COUNT_MAX: usize = 256;
+
+/// h2 counts up to 256 bytes for each small frame that is not read yet, and closes the connection beyond this total. Its default allows
+/// about 200 requests, but the streams of one client can fill the window of 64 KiB with about 900.
+const SMALL_FRAME_BYTES_MAX: usize = 512 << 10;
 
 /// For each stream.
 const SEND_BUFFER_BYTES_MAX: usize = 64 << 10;
@@ -50,8 +56,11 @@ async fn handshake(server: &Server, socket: TcpStream) -> io::Result<Connection<
         socket = Box::new(tls.accept(socket).await?);
     }
     let mut options = h2::server::Builder::new();
-    options.max_concurrent_streams(STREAM_COUNT_MAX).max_header_list_size(HEADER_BYTES_MAX);
-    options.max_send_buffer_size(SEND_BUFFER_BYTES_MAX);
+    // gRPC's C core opens a stream for each target, all on one connection, and waits silently at this limit. So it is above the agent's
+    // limit for all streams, which gives an error.
+    options.max_concurrent_streams(server.agent.settings.connection_count_max.try_into().unwrap_or(u32::MAX));
+    options.max_header_list_size(HEADER_BYTES_MAX).max_send_buffer_size(SEND_BUFFER_BYTES_MAX);
+    options.data_frame_budget(SMALL_FRAME_BYTES_MAX);
     let kind = |error: &h2::Error| error.get_io().map_or(io::ErrorKind::InvalidData, io::Error::kind);
     options.handshake(socket).await.map_err(|error| io::Error::new(kind(&error), error))
 }
@@ -63,17 +72,24 @@ async fn serve_streams(
 ) {
     let mut silence = pin!(until_silent(connection.ping_pong().expect("this is the first call")));
     let mut streams = JoinSet::new();
-    loop {
+    let mut refused_count = 0;
+    while refused_count < REFUSED_COUNT_MAX {
         // `accept` also reads and writes the data of all streams.
         let accepted = tokio::select! {
-            accepted = connection.accept() => accepted,
-            Some(_) = streams.join_next() => continue,
-            () = sleep(IDLE_MAX), if streams.is_empty() => break,
+            biased;
+            Some(was_admitted) = streams.join_next() => {
+                refused_count += usize::from(!was_admitted.unwrap_or(false));
+                continue;
+            }
             () = &mut silence => break,
+            accepted = connection.accept() => accepted,
+            () = sleep(IDLE_MAX), if streams.is_empty() => break,
         };
         let Some(Ok((request, respond))) = accepted else { break };
         if let Some(call) = Call::accept(request, respond) {
             streams.spawn(stream::serve(Arc::clone(server), call, Peer::new(address)));
+        } else {
+            refused_count += 1;
         }
     }
     // The streams now fail, and unsubscribe one at a time.

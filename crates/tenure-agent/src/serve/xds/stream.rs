@@ -3,7 +3,10 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use tenure_xds::{ADS_PATH, Kind, Notice, Stream, TOKEN_KEY, proto::DiscoveryRequest};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{sleep, timeout},
+};
 use tonic::{Code, Status};
 
 use super::{
@@ -19,16 +22,27 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the ACK or NACK of endpoints. Clusters have no limit: Envoy answers only once it has their endpoints, which an outage can delay.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn serve(server: Arc<Server>, mut call: Call, mut peer: Peer) {
-    let status = run(&server, &mut call, &mut peer).await.err().unwrap_or_else(|| Status::ok(""));
+/// Returns whether the stream was admitted.
+pub(super) async fn serve(server: Arc<Server>, mut call: Call, mut peer: Peer) -> bool {
+    let (result, was_admitted) = match start(&server, &mut call, &mut peer).await {
+        Ok(Some((first, _permit))) => (run(&server, &mut call, &peer, first).await, true),
+        refused => (refused.map(drop), false),
+    };
+    let status = result.err().unwrap_or_else(|| Status::ok(""));
     if !matches!(status.code(), Code::Ok | Code::Cancelled) {
         server.agent.metrics.xds().count_failure(status.code());
         server.failure_log.warn("an xDS stream has failed", &peer, status.message());
     }
     call.finish(&status);
+    was_admitted
 }
 
-async fn run(server: &Server, call: &mut Call, peer: &mut Peer) -> Result<(), Status> {
+/// Returns the first request, and the permit that counts the stream.
+async fn start(
+    server: &Server,
+    call: &mut Call,
+    peer: &mut Peer,
+) -> Result<Option<(DiscoveryRequest, OwnedSemaphorePermit)>, Status> {
     let path = call.request.uri().path();
     if path != ADS_PATH {
         return Err(Status::unimplemented(format!(
@@ -36,12 +50,14 @@ async fn run(server: &Server, call: &mut Call, peer: &mut Peer) -> Result<(), St
             shorten(path)
         )));
     }
-    let _permit =
+    let permit =
         server.agent.start_waiting().map_err(|problem| Status::resource_exhausted(problem.message))?;
     let late = |_| Status::deadline_exceeded(format!("no request has arrived for {FIRST_REQUEST_TIMEOUT:?}"));
-    let Some(first) = timeout(FIRST_REQUEST_TIMEOUT, admit(server, call, peer)).await.map_err(late)?? else {
-        return Ok(());
-    };
+    let first = timeout(FIRST_REQUEST_TIMEOUT, admit(server, call, peer)).await.map_err(late)??;
+    Ok(first.map(|first| (first, permit)))
+}
+
+async fn run(server: &Server, call: &mut Call, peer: &Peer, first: DiscoveryRequest) -> Result<(), Status> {
     let mut subscriber = server.feed.subscriber();
     let mut stream = Stream::new(Arc::clone(&server.pool));
     let result = exchange(server, call, peer, first, &mut stream, &mut subscriber).await;

@@ -3,6 +3,7 @@
 
 package tenure;
 
+import com.google.common.util.concurrent.Futures;
 import com.google.protobuf.Empty;
 import com.google.protobuf.StringValue;
 import com.sun.net.httpserver.HttpExchange;
@@ -12,7 +13,7 @@ import io.grpc.Channel;
 import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
 import io.grpc.MethodDescriptor;
-import io.grpc.StatusRuntimeException;
+import io.grpc.Status;
 import io.grpc.protobuf.ProtoUtils;
 import io.grpc.stub.ClientCalls;
 import java.io.IOException;
@@ -20,7 +21,9 @@ import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executors;
+import java.util.stream.Stream;
 
 public final class Client {
   private static final Map<String, Channel> CHANNELS = new ConcurrentHashMap<>();
@@ -37,11 +40,15 @@ public final class Client {
   private static void call(HttpExchange exchange) throws IOException {
     var path = exchange.getRequestURI().getPath().split("/");
     var channel = CHANNELS.computeIfAbsent(path[1], Client::dial);
+    var calls = Stream.generate(() -> channel.newCall(method(path[2]), CallOptions.DEFAULT))
+        .limit(path.length > 3 ? Integer.parseInt(path[3]) : 1)
+        .map(call -> ClientCalls.futureUnaryCall(call, Empty.getDefaultInstance()))
+        .toList();
     try {
-      var response = ClientCalls.blockingUnaryCall(channel, method(path[2]), CallOptions.DEFAULT, Empty.getDefaultInstance());
-      respond(exchange, 200, response.getValue());
-    } catch (StatusRuntimeException e) {
-      respond(exchange, 502, e.getStatus().getCode().value() + " " + e.getStatus());
+      respond(exchange, 200, Futures.allAsList(calls).get().get(0).getValue());
+    } catch (ExecutionException | InterruptedException e) {
+      var status = Status.fromThrowable(e);
+      respond(exchange, 502, status.getCode().value() + " " + status);
     }
   }
 

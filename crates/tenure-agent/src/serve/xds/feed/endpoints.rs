@@ -60,8 +60,9 @@ impl Endpoints {
             };
             let health = health(one);
             let weight = weight(one).into();
-            endpoints.extend(addresses.into_iter().map(|ip| Endpoint {
+            endpoints.extend(servers(addresses).into_iter().map(|(ip, fallbacks)| Endpoint {
                 address: SocketAddr::new(ip, port),
+                fallbacks,
                 health,
                 weight,
             }));
@@ -101,6 +102,34 @@ fn health(one: &CheckedInstance) -> Health {
     }
 }
 
+/// Groups the addresses of a host into a first address and its fallbacks. A server may listen on only one family, and its check passes
+/// if either works. So the IPv6 addresses are divided among the IPv4 addresses.
+fn servers(addresses: Vec<IpAddr>) -> Vec<(IpAddr, Vec<IpAddr>)> {
+    let (v4, v6): (Vec<_>, Vec<_>) = addresses.into_iter().partition(IpAddr::is_ipv4);
+    if v4.is_empty() {
+        return v6.into_iter().map(|ip| (ip, Vec::new())).collect();
+    }
+    let fallbacks = |index| v6.iter().copied().skip(index).step_by(v4.len()).collect();
+    v4.iter().enumerate().map(|(index, ip)| (*ip, fallbacks(index))).collect()
+}
+
 fn is_host_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ipv6_addresses_are_fallbacks_if_the_host_has_others() {
+        for (addresses, expected) in [
+            ("127.0.0.1 ::1", "[(127.0.0.1, [::1])]"),
+            ("127.0.0.1 127.0.0.2 ::1 ::2 ::3", "[(127.0.0.1, [::1, ::3]), (127.0.0.2, [::2])]"),
+            ("::1 ::2", "[(::1, []), (::2, [])]"),
+        ] {
+            let addresses = addresses.split(' ').map(|ip| ip.parse().unwrap()).collect();
+            assert_eq!(format!("{:?}", servers(addresses)), expected);
+        }
+    }
 }

@@ -112,11 +112,8 @@ impl Resolver {
     }
 
     fn store(&self, lookup: &Lookup, mut addresses: Vec<IpAddr>) {
-        // Many servers listen only on IPv4, and a proxy does not fall back to another address.
-        if addresses.iter().any(IpAddr::is_ipv4) {
-            addresses.retain(IpAddr::is_ipv4);
-        }
         addresses.sort();
+        addresses.dedup();
         let mut found = lookup.found();
         if found.addresses.as_ref().is_none_or(|old| *old != addresses && !addresses.is_empty()) {
             found.addresses = Some(addresses);
@@ -165,9 +162,9 @@ mod tests {
         (0..40).for_each(|number| drop(hosts.follow(&format!("hung-{number}"), "db")));
         for (answer, is_repeated, seconds, expected, is_change) in [
             ("error", false, 0, "[]", true),
-            ("::1 127.0.0.2 127.0.0.1", false, 1, "[127.0.0.1, 127.0.0.2]", true),
-            ("127.0.0.1 127.0.0.2", false, 30, "[127.0.0.1, 127.0.0.2]", false),
-            ("error", false, 3600, "[127.0.0.1, 127.0.0.2]", false),
+            ("::1 127.0.0.2 127.0.0.1", false, 1, "[127.0.0.1, 127.0.0.2, ::1]", true),
+            ("127.0.0.1 ::1 127.0.0.2 ::1", false, 30, "[127.0.0.1, 127.0.0.2, ::1]", false),
+            ("error", false, 3600, "[127.0.0.1, 127.0.0.2, ::1]", false),
             ("::1", false, 30, "[::1]", true),
             ("127.0.0.3", true, 0, "[127.0.0.3]", true),
         ] {

@@ -239,18 +239,16 @@ fn streams_and_connections_are_limited_until_others_end() {
         let (cluster, agent, address) = start(|settings| settings.connection_count_max = 25).await;
         let shared = Connection::open(address).await.unwrap();
         let mut calls = Vec::new();
-        for _ in 0..16 {
+        for _ in 0..20 {
             calls.push(shared.call(head()).await.unwrap());
         }
-        assert!(timeout(SECOND, shared.call(head())).await.is_err());
-        for _ in 16..20 {
-            calls.push(call(address, head()).await.unwrap());
-        }
+        let (_, mut responses) = in_time("the call starts", shared.call(head())).await.unwrap();
+        assert_fails(responses.next().await.err(), Code::ResourceExhausted, "--max-connections");
         let first = first_request("", "");
         assert_fails(failure(address, head(), &first).await, Code::ResourceExhausted, "--max-connections");
         sleep(SECOND).await;
         let mut sockets = Vec::new();
-        for _ in 5..25 {
+        for _ in 1..25 {
             sockets.push(socket(address).await);
         }
         assert!(call(address, head()).await.is_none());
@@ -260,6 +258,41 @@ fn streams_and_connections_are_limited_until_others_end() {
         sleep(SECOND).await;
         assert!(failure(address, head(), &first).await.is_none());
         assert_eq!(agent.metric("refused_connections_total").await, 1.0);
+    });
+}
+
+/// As gRPC's C core does for its targets.
+#[test]
+fn one_connection_carries_many_streams_that_send_at_once() {
+    simulate(async || {
+        let (_cluster, _agent, address) = start(|_| {}).await;
+        let connection = Connection::open(address).await.unwrap();
+        let mut calls = Vec::new();
+        for _ in 0..400 {
+            calls.push(in_time("the call starts", connection.call(head())).await.unwrap());
+        }
+        for (requests, _) in &mut calls {
+            requests.send(&request(Kind::Endpoints, &["web"]));
+        }
+        for (_, responses) in &mut calls {
+            assert_eq!(in_time("the agent responds", responses.next()).await.unwrap().resources.len(), 1);
+        }
+    });
+}
+
+#[test]
+fn a_connection_is_closed_after_many_refused_streams() {
+    simulate(async || {
+        let (_cluster, _agent, address) = start(|settings| settings.requires_tokens = true).await;
+        let connection = Connection::open(address).await.unwrap();
+        for _ in 0..255 {
+            let (mut requests, mut responses) = connection.call(head()).await.unwrap();
+            requests.send(&first_request("", "unknown"));
+            assert_fails(responses.next().await.err(), Code::PermissionDenied, "unknown");
+        }
+        let (mut requests, _responses) = connection.call(head()).await.unwrap();
+        requests.send(&first_request("", "unknown"));
+        assert!(timeout(SECOND, connection.task).await.is_ok());
     });
 }
 

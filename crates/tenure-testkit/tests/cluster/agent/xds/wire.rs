@@ -60,8 +60,11 @@ impl Connection {
 
     pub(super) async fn over(socket: impl AsyncRead + AsyncWrite + Unpin + 'static) -> Option<Connection> {
         // The window is so small that the kernel never has to hold data back.
-        let (calls, connection) =
-            h2::client::Builder::new().initial_window_size(4096).handshake(socket).await.ok()?;
+        let mut options = h2::client::Builder::new();
+        options.initial_window_size(4096);
+        // Many calls can have unread responses.
+        options.data_frame_budget(1 << 20);
+        let (calls, connection) = options.handshake(socket).await.ok()?;
         Some(Connection { calls, task: spawn_local(connection) })
     }
 
