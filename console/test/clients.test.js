@@ -9,7 +9,8 @@ import { gone, open, press, row, see, start, submit } from './harness/index.js';
 const { cluster, agent } = await start();
 
 test('clients are sorted by their load', async (t) => {
-  cluster.spawn('lock', 'run', 'held', '--', 'sleep', '600');
+  // The agent has one lease, for its node.
+  for (const name of ['a', 'b']) cluster.spawn('lock', 'run', name, '--', 'sleep', '600');
   const page = await open(t, agent.as('read'), 'clients');
   for (const [name, program] of [
     ['Leases', 'tenure lock'],

@@ -58,7 +58,8 @@ test('a downloaded backup is valid', async (t) => {
   const file = join(directory, download.suggestedFilename());
   await download.saveAs(file);
   const { keys, revision, leases } = await cluster.json('snapshot', 'status', file);
-  assert.deepEqual([keys, revision, leases > 0], [2, Number(header.revision), true]);
+  // Two of the keys belong to the agent's node.
+  assert.deepEqual([keys, revision, leases > 0], [4, Number(header.revision), true]);
 });
 
 test('tenure console names a member that hangs, and still works', async (t) => {

@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { freePort, go, gone, open, see, start, until } from './harness/index.js';
+import { Cluster, freePort, go, gone, open, see, start, until } from './harness/index.js';
 import { fill, visit } from './harness/shop.js';
 
-const [empty, full] = [await start(), await start()];
+// It has no agent, whose node would be a lease with keys.
+const [empty, full] = [await Cluster.start(), await start()];
 
 test('each empty page shows a command that fills it', async (t) => {
-  const { cluster, agent } = empty;
-  const page = await open(t, agent);
+  const page = await open(t, await empty.console());
   // Later pages must still be empty after the commands of earlier ones.
   const views = ['keys', '', 'leases', 'locks', 'leases?state=waiting', 'leases?state=late', 'services', 'config', 'jobs', 'sessions'];
   for (const view of views) {
@@ -18,15 +18,15 @@ test('each empty page shows a command that fills it', async (t) => {
     const command = page.locator('.empty .command code').first();
     // The example's web server must use a free port, and only on loopback.
     const line = (await command.textContent()).replaceAll('8080', await freePort());
-    const process = cluster.shell(line);
+    const process = empty.shell(line);
     t.after(() => process.stop('SIGTERM'));
     await gone(command).catch((cause) => assert.fail(new Error(`${line} has not filled "${view}": ${process.stderr}`, { cause })));
   }
-  await until('a healthy example', async () => (await cluster.instances('example'))[0].state === 'healthy');
+  await until('a healthy example', async () => (await empty.instances('example'))[0].state === 'healthy');
 });
 
 test('no sample command contains a real name', async (t) => {
-  const page = await open(t, empty.agent);
+  const page = await open(t, await empty.console());
   for (const view of ['keys?prefix', 'key?key', 'lock?name', 'service?name', 'set?name', 'job?name', 'sessions?user']) {
     await go(page, `${view}=precious`);
     assert.doesNotMatch((await page.locator('.empty .command').allTextContents()).join(), /precious/, view);

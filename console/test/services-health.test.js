@@ -117,8 +117,9 @@ test('with etcd, the lists have no times and no removals', async () => {
   await etcd.cluster.put('/services/web/a', '127.0.0.1:1');
   const instance = await until('the instance', async () => (await api(etcd.agent, 'services/web?since')).data[0]);
   assert.equal(instance.since, undefined);
-  for (const route of ['services?lost', 'removed-services', 'nodes', 'consul-sessions'])
-    assert.deepEqual((await api(etcd.agent, route)).data, []);
+  for (const route of ['services?lost', 'removed-services', 'consul-sessions']) assert.deepEqual((await api(etcd.agent, route)).data, []);
+  const node = await until("the agent's node", async () => (await api(etcd.agent, 'nodes')).data.find(({ state }) => state === 'alive'));
+  assert.equal(node.since, undefined);
 });
 
 test('each check of an instance and of its node has its own result', async (t) => {

@@ -31,6 +31,7 @@ mod listen;
 mod local;
 mod member;
 mod metrics;
+mod missing_instances;
 mod nodes;
 mod own_instances;
 mod ports;
@@ -48,7 +49,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tenure_client::Client;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{task::JoinSet, time::timeout};
 
 use self::{
     certificate::Certificate, context::Context, saved_copy::SavedCopy, state_dir::StateDir, tokens::Tokens,
@@ -60,7 +61,7 @@ pub use self::{
     tokens::{Role, read_token},
 };
 
-/// The time in which the response to `leave` is sent, before the sockets close.
+/// The time in which a response is sent, before the sockets close.
 const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(250);
 
 /// A running agent.
@@ -71,6 +72,8 @@ pub struct Agent {
     urls: Vec<String>,
     needs_tokens: bool,
     tasks: JoinSet<()>,
+    /// They end when their requests have been answered.
+    http_tasks: JoinSet<()>,
 }
 
 impl Agent {
@@ -112,20 +115,19 @@ impl Agent {
         tasks.spawn(Arc::clone(&context.sessions).keep_evicting());
         tasks.spawn(Arc::clone(&saved_copy).run(was_cut_off));
         tasks.spawn(own_instances::run(Arc::clone(&context), was_cut_off));
+        tasks.spawn(missing_instances::run(Arc::clone(&context)));
         tasks.spawn(consul::session_invalidation::run(Arc::clone(&context)));
+        tasks.spawn(consul::external_sessions::run(Arc::clone(&context)));
         if context.settings.address.is_none() {
             tasks.spawn(Arc::clone(&context).correct_address());
         }
         if let Some(certificate) = &context.certificate {
             tasks.spawn(Arc::clone(certificate).follow());
         }
-        if context.settings.like_consul {
+        if context.settings.is_node() {
             let servers = Arc::clone(&context.servers);
             tasks.spawn(servers.run(context.client.clone(), Arc::clone(&context.catalog)));
             tasks.spawn(Arc::clone(&context.local).remove_leftovers());
-        }
-        // The agent of a console writes only on request.
-        if context.settings.instance_count_max > 0 {
             tasks.spawn(abandoned::run(Arc::clone(&context)));
         }
         if context.settings.strict_sessions {
@@ -134,16 +136,14 @@ impl Agent {
         let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
         let needs_tokens = listeners.iter().any(|listener| !listener.policy.is_open)
             || xds.as_ref().is_some_and(|port| !port.policy.is_open);
-        for listener in listeners {
-            tasks.spawn(listener.serve(Arc::clone(&context)));
-        }
+        let http_tasks = listeners.into_iter().map(|listener| listener.serve(Arc::clone(&context))).collect();
         if let Some(sockets) = dns {
             tasks.spawn(sockets.serve(Arc::clone(&context)));
         }
         if let Some(port) = xds {
             tasks.spawn(port.serve(Arc::clone(&context)));
         }
-        Ok(Agent { context, saved_copy, urls, needs_tokens, tasks })
+        Ok(Agent { context, saved_copy, urls, needs_tokens, tasks, http_tasks })
     }
 
     /// Where it serves HTTP, in the order of [`Settings::listen`].
@@ -187,20 +187,27 @@ impl Agent {
         let mut ending = self.context.nodes.ending.subscribe();
         async move {
             let ending = ending.wait_for(Option::is_some).await.ok().and_then(|ending| ending.clone());
-            sleep(LAST_RESPONSE_WAIT).await;
             ending.expect("the agent has the sender")
         }
     }
 
     /// Removes the agent's instances and its node from the cluster, as `/v1/agent/leave` does. Then call [`Agent::stop`].
     pub async fn leave(&self) -> Result<(), StartError> {
+        if self.context.settings.joins_lazily && !self.context.local.admission.is_granted() {
+            return Ok(());
+        }
         let _allows_leaving = self.ended();
         self.context.nodes.leave().await.map_err(|problem| StartError::system("leave", problem))
     }
 
-    /// Closes the sockets, and sends pending touches of web sessions. The instances stay in the list until their leases expire, so that a
-    /// new process can resume them.
+    /// Answers the running requests, closes the sockets, and sends pending touches of web sessions. The instances stay in the list until
+    /// their leases expire, so that a new process can resume them.
     pub async fn stop(mut self) {
+        self.context.is_stopping.send_replace(true);
+        let answered = async { while self.http_tasks.join_next().await.is_some() {} };
+        // A request that waits for the cluster fails by itself within its timeout, and then needs a moment for the response.
+        let _ = timeout(self.context.client.options().request_timeout + LAST_RESPONSE_WAIT, answered).await;
+        self.http_tasks.shutdown().await;
         self.tasks.shutdown().await;
         self.context.local.detach().await;
         self.saved_copy.close().await;

@@ -118,9 +118,10 @@ use self::{
 pub use address::local_address;
 pub use changes::Change;
 pub use check::{Check, Kind, Target};
-pub(crate) use instance::INSTANCES;
 pub use instance::{Health, Instance, NameError, Record, State, check_name, endpoint};
+pub(crate) use instance::{INSTANCES, is_cut_off};
 pub use listing::{Follower, key_ranges};
+pub use node::node_key_ranges;
 pub use outcome::Level;
 pub use registration::Registration;
 pub use spec::{CheckError, CheckSpec};
@@ -280,12 +281,14 @@ impl Services {
         let checks: Vec<_> = service.checks.drain(..).map(CheckSpec::from).chain(checks).collect();
         let reported = checks.iter().position(CheckSpec::waits_for_reports);
         let has_two_reports = reported != checks.iter().rposition(CheckSpec::waits_for_reports);
+        // The result of an only check is that of the instance.
+        let labels = (checks.len() > 1).then(|| check_state::labels(&service.id(), &checks));
         let prepared = self.prepare(service, checks.into_iter().map(|check| (check, None)))?;
         if has_two_reports {
             return Err(CheckError::TwoReports.into());
         }
         let is_stopping = watch::Sender::new(false);
-        let start = Start::new(is_stopping.subscribe());
+        let start = Start { labels, ..Start::new(is_stopping.subscribe()) };
         let (sender, status) = watch::channel(Status::Registering { error: None });
         let handle = self.start(prepared, start, StageSink::Library(sender));
         Ok(Registration { handle, reported, is_stopping, status })

@@ -1,4 +1,4 @@
-//! Marks *abandoned* instances as critical: those of a dead agent with `--like-consul`. They stay listed for days, and plain etcd clients
+//! Marks *abandoned* instances as critical: those of a dead agent. They stay listed for days, and plain etcd clients
 //! cannot see that their leases are late.
 //!
 //! Every agent does this for the services that it follows, because each may have other permissions.

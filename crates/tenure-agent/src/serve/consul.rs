@@ -4,6 +4,7 @@ pub(super) mod agent;
 pub(super) mod catalog;
 pub(super) mod checks;
 pub(super) mod external;
+pub(super) mod external_sessions;
 mod filter;
 pub(super) mod kv;
 mod long_output;

@@ -10,7 +10,7 @@ use std::{
 use hyper::StatusCode;
 use tenure_client::Client;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::timeout,
 };
 
@@ -86,6 +86,7 @@ pub(super) struct Context {
     pub(super) leader_poll: Arc<LeaderPoll>,
     pub(super) metrics: Metrics,
     pub(super) connections: Arc<Semaphore>,
+    pub(super) is_stopping: watch::Sender<bool>,
     node_mutexes: [tokio::sync::Mutex<()>; 32],
     compute_mutex: Arc<tokio::sync::Mutex<()>>,
     waits: Arc<Semaphore>,
@@ -131,6 +132,7 @@ impl Context {
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
             body_bytes: Arc::new(Semaphore::new(BODIES_BYTES_MAX)),
             parsed_bytes: Arc::new(Semaphore::new(PARSED_BYTES_MAX)),
+            is_stopping: watch::Sender::default(),
             status_client,
             node_mutexes: Default::default(),
             compute_mutex: Arc::default(),
@@ -148,6 +150,11 @@ impl Context {
     pub(super) async fn reload(&self) -> Result<(), StartError> {
         let certificate = self.certificate.as_ref().map_or(Ok(()), |certificate| certificate.reload());
         self.local.load_files().await.and(certificate)
+    }
+
+    pub(super) fn until_stopping(&self) -> impl Future<Output = ()> + use<> {
+        let mut is_stopping = self.is_stopping.subscribe();
+        async move { drop(is_stopping.wait_for(|is_stopping| *is_stopping).await) }
     }
 
     /// Whether the agent has noticed an outage.

@@ -13,6 +13,8 @@ pub(super) struct CheckedInstance {
     pub(super) instance: Instance,
     pub(super) states: Box<[CheckState]>,
     pub(super) revisions: Revisions,
+    /// It is listed as healthy, although the cluster has it as late or not at all.
+    pub(super) is_unconfirmed: bool,
 }
 
 /// A check as callers see it.
@@ -43,7 +45,7 @@ impl CheckedInstance {
             }
             checks => unpack_checks(checks, &instance.record),
         };
-        CheckedInstance { states: states.into(), instance, revisions }
+        CheckedInstance { states: states.into(), instance, revisions, is_unconfirmed: false }
     }
 
     /// The checks of its node, its own, and one for its maintenance. Its own are critical while it is late, because nobody runs them.

@@ -5,9 +5,12 @@ mod write_timeout;
 
 use std::{
     convert::Infallible,
-    fs, io,
+    fs,
+    future::poll_fn,
+    io,
     os::unix::fs::{FileTypeExt, PermissionsExt},
     path::{Path, PathBuf},
+    pin::Pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -124,7 +127,7 @@ impl Drop for Socket {
 }
 
 impl Listener {
-    /// Its connections end with it.
+    /// Once the agent stops, it returns when the running requests have been answered.
     pub(super) async fn serve(self, agent: Arc<Context>) {
         let mut connections = JoinSet::new();
         let mut refusals = JoinSet::new();
@@ -133,6 +136,7 @@ impl Listener {
                 accepted = self.socket.accept() => accepted,
                 Some(_) = connections.join_next() => continue,
                 Some(_) = refusals.join_next() => continue,
+                () = agent.until_stopping() => break,
             };
             let Ok(stream) =
                 accepted.inspect_err(|error| tracing::warn!(%error, "cannot accept a connection"))
@@ -152,6 +156,8 @@ impl Listener {
                 refusals.spawn(timeout(REFUSAL_TIME_MAX, served));
             }
         }
+        drop(self);
+        while connections.join_next().await.is_some() {}
     }
 }
 
@@ -184,14 +190,22 @@ async fn serve_connection(
     options.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(HEADER_BYTES_MAX);
     // Some of Consul's clients look headers up by their exact names.
     options.title_case_headers(true).keep_alive(is_admitted);
-    let mut stream = options
-        .serve_connection(TokioIo::new(stream), service)
-        .without_shutdown()
-        .await
-        .ok()?
-        .io
-        .into_inner()
-        .stream;
+    let mut connection = options.serve_connection(TokioIo::new(stream), service);
+    let served = tokio::select! {
+        biased;
+        served = poll_fn(|cx| connection.poll_without_shutdown(cx)) => Some(served),
+        () = agent.until_stopping() => None,
+    };
+    let Some(served) = served else {
+        Pin::new(&mut connection).graceful_shutdown();
+        return connection.await.ok();
+    };
+    served.ok()?;
+    let mut stream = connection.into_parts().io.into_inner().stream;
     stream.shutdown().await.ok()?;
-    timeout(LINGER_MAX, copy(&mut stream, &mut sink())).await.ok()?.ok().map(drop)
+    let mut sink = sink();
+    tokio::select! {
+        read = timeout(LINGER_MAX, copy(&mut stream, &mut sink)) => read.ok()?.ok().map(drop),
+        () = agent.until_stopping() => Some(()),
+    }
 }

@@ -9,7 +9,6 @@ mod check;
 mod definition;
 mod edits;
 mod files;
-mod former;
 mod identity;
 mod leftovers;
 mod listed;
@@ -19,7 +18,6 @@ mod record;
 mod reload;
 mod removal;
 mod restart;
-mod rules;
 mod saved;
 mod source;
 mod table;
@@ -44,17 +42,17 @@ use self::{
     admission::Admission,
     check::Defined,
     definition::{Definition, NODE, Progress},
-    former::FormerIds,
     source::{Origin, Source},
     table::{Running, Table, Task},
 };
 pub(super) use self::{
     check::{ID_BYTES_MAX as CHECK_ID_BYTES_MAX, NODE_MAINTENANCE, SERVICE_MAINTENANCE},
-    definition::{CHECKS_MAX, connect, default_check_id, intended_id, names},
+    definition::{CHECKS_MAX, connect, default_check_id, names},
     edits::Changed,
     node::{Node, host_name, instance_key, split_id, stored_id},
     record::{
-        DETAILS, Details, NamedPort, RecordContext, TaggedAddress, Weights, check_address, read_record,
+        DETAILS, Details, Locality, NamedPort, RecordContext, TaggedAddress, Weights, check_address,
+        read_record,
     },
 };
 use super::{
@@ -82,6 +80,7 @@ pub(super) struct Local {
     services: Services,
     dir: Arc<StateDir>,
     files: Vec<PathBuf>,
+    requires_tokens: bool,
     count_max: usize,
     table: Mutex<Table>,
     id_mutexes: Vec<sync::Mutex<()>>,
@@ -91,7 +90,6 @@ pub(super) struct Local {
     node_checks: watch::Sender<Vec<CheckState>>,
     /// Says when [`Local::status`] may have changed for any check.
     pub(super) check_changes: watch::Sender<()>,
-    former: Arc<FormerIds>,
     stage_queue: StageQueue,
     queued_stages: sync::Mutex<mpsc::UnboundedReceiver<Arc<StageCell>>>,
 }
@@ -113,11 +111,12 @@ impl Local {
         let (stage_queue, queued_stages) = mpsc::unbounded_channel();
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
-            admission: Admission::new(&services, settings.like_consul),
+            admission: Admission::new(&services),
             client: client.with_write_ids(),
             services,
             dir: Arc::new(dir),
             files: settings.service_files.clone(),
+            requires_tokens: settings.requires_tokens,
             count_max: settings.instance_count_max,
             table: Mutex::default(),
             id_mutexes: (0..ID_MUTEX_COUNT).map(|_| sync::Mutex::default()).collect(),
@@ -125,7 +124,6 @@ impl Local {
             is_stopping: watch::channel(false).1,
             node_checks: watch::Sender::default(),
             check_changes: watch::Sender::default(),
-            former: Arc::default(),
             stage_queue,
             queued_stages: queued_stages.into(),
         })
@@ -200,10 +198,9 @@ impl Local {
         let before = self.current(&definition.key).map(|(old, _)| old.checks).unwrap_or_default();
         let old = {
             let mut table = self.table();
-            table.admit(definition, self.count_max, &self.node.rules)?;
+            table.admit(definition, self.count_max)?;
             table.insert(definition, progress)
         };
-        warn_of_ignored(&before, &definition.checks);
         let keep = |new: &Defined| {
             let same =
                 before.iter().position(|old| old.has_same_probe(new) && progress.contains_key(&new.id))?;
@@ -315,7 +312,6 @@ impl Local {
 
     async fn remove(&self, key: &str) -> Result<Option<OwnInstance>> {
         let Some(own) = self.own_by_key(key) else { return Ok(None) };
-        self.remember(key).await;
         self.on_disk(key, saved::remove).await?;
         let removed = self.table().remove(key);
         self.check_changes.send_replace(());
@@ -323,22 +319,6 @@ impl Local {
             self.leave(&own.service, handle, None).await;
         }
         Ok(Some(own))
-    }
-
-    /// Records permanently that this agent has had or refused an ID.
-    pub(super) async fn remember(&self, id: &str) {
-        let former = Arc::clone(&self.former);
-        let insert = move |dir: &StateDir, key: &str| {
-            former.insert(dir, key);
-            Ok(())
-        };
-        // An error means that the runtime is shutting down.
-        let _ = self.on_disk(&self.node.key(id), insert).await;
-    }
-
-    pub(super) async fn remembers(&self, id: &str) -> Result<bool> {
-        let former = Arc::clone(&self.former);
-        self.on_disk(&self.node.key(id), move |dir, key| former.contains(dir, key)).await
     }
 
     /// Writes the files of an instance that are out of date. Without a lease, the saved one remains.
@@ -477,6 +457,11 @@ impl Local {
         Some(outcome.map_or(CheckStatus::Critical, |outcome| outcome.level.into()))
     }
 
+    /// Whether it has no instance, and its node has never had a check.
+    pub(super) fn is_empty(&self) -> bool {
+        self.table().entries.is_empty()
+    }
+
     /// The number of all instances, and of those that the cluster does not have now.
     pub(super) fn counts(&self) -> (usize, usize) {
         let table = self.table();
@@ -504,17 +489,5 @@ impl Local {
 
     fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().expect("nothing panics while it is locked")
-    }
-}
-
-/// Programs can register again every few seconds, so only new settings are logged.
-fn warn_of_ignored(before: &[Defined], checks: &[Defined]) {
-    for check in checks
-        .iter()
-        .filter(|new| before.iter().all(|old| (&old.id, &old.ignored) != (&new.id, &new.ignored)))
-    {
-        for problem in &check.ignored {
-            tracing::warn!(check = check.id, %problem, "a setting is ignored");
-        }
     }
 }

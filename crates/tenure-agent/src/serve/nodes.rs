@@ -1,8 +1,7 @@
 //! Maintains the list of *nodes*, Consul's term for the machines of agents and of external services. A running agent has a key that is
 //! attached to its own lease, and a record that outlives it.
 //!
-//! An agent joins the list with `--like-consul` or `--node-meta`, when a caller needs it, when its node has checks, when another agent has
-//! joined, or when there are sessions. So a cluster whose users need neither Consul's nodes nor its sessions has no such leases.
+//! An agent joins the list at its start. That of `tenure dev` waits until it is needed, and that of a console only reads the list.
 
 mod join;
 mod name;
@@ -66,9 +65,8 @@ pub(super) struct Nodes {
     local: Arc<Local>,
     catalog: Arc<Catalog>,
     ttl: Duration,
-    like_consul: bool,
-    /// False for the agent of a console, which is no node unless it is asked, and never has a record.
-    follows_others: bool,
+    /// See [`Settings::is_node`].
+    is_node: bool,
     /// Whether a caller has needed the list. Each new need sends it again.
     is_needed: watch::Sender<bool>,
     /// The lease of this node, or why it has none. `None` until that is known.
@@ -94,15 +92,13 @@ impl Nodes {
         catalog: &Arc<Catalog>,
         settings: &Settings,
     ) -> Nodes {
-        let always_joins = settings.like_consul || !settings.node_meta.is_empty();
         Nodes {
             client,
             local: Arc::clone(local),
             catalog: Arc::clone(catalog),
             ttl: settings.ttl,
-            like_consul: settings.like_consul,
-            follows_others: always_joins || settings.instance_count_max > 0,
-            is_needed: watch::Sender::new(always_joins),
+            is_node: settings.is_node(),
+            is_needed: watch::Sender::new(!settings.joins_lazily),
             own: watch::Sender::new(None),
             loss: watch::Sender::new(None),
             roster: Mutex::default(),
@@ -119,6 +115,9 @@ impl Nodes {
     pub(super) async fn join(&self) -> Result<()> {
         if let Some(ending) = &*self.ending.borrow() {
             return Err(Problem::unavailable(ending));
+        }
+        if !self.is_node {
+            return Err(Problem::forbidden("this agent is no node; use `tenure agent`"));
         }
         let mut own = self.own.subscribe();
         if !matches!(*own.borrow_and_update(), Some(Ok(_))) {
@@ -153,7 +152,7 @@ impl Nodes {
         lost.ok().and_then(|loss| loss.clone()).expect("it was waited for")
     }
 
-    /// The last copy. Only with `--like-consul` does it have the nodes that have failed or left.
+    /// The last copy, with the nodes that have failed or left.
     pub(super) fn members(&self) -> Members {
         self.members.borrow().clone()
     }
@@ -205,7 +204,7 @@ impl Nodes {
 
     /// Waits until the first read has succeeded or failed, unless saved members are shown.
     pub(super) async fn until_read(&self) {
-        if self.follows_others && self.members().is_empty() {
+        if self.members().is_empty() {
             let mut own = self.own.subscribe();
             tokio::select! {
                 () = self.wait_for_revision(1) => {}
@@ -233,7 +232,7 @@ impl Nodes {
         self.roster().agents().cloned().collect()
     }
 
-    /// The records of all stopped agents, also without `--like-consul`.
+    /// The records of all stopped agents.
     pub(super) fn stopped(&self) -> Vec<NodeRecord> {
         self.roster().members().iter().filter(|one| one.is_down()).map(|one| one.record.clone()).collect()
     }
@@ -267,16 +266,17 @@ impl Nodes {
     async fn keep_taking_part(&self) -> Node {
         let mut is_needed = self.is_needed.subscribe();
         loop {
-            if !self.follows_others {
-                let _ = is_needed.wait_for(|is_needed| *is_needed).await;
-            }
             let problem = match self.take_part().await {
                 Ok(holder) => return holder,
                 Err(problem) => problem,
             };
             // A full store or a missing permission must not keep the instances from being renewed.
-            if !problem.is_unavailable() && self.local.admission.grant() {
-                tracing::warn!(error = %problem, "cannot list this node, so a second agent with its name is not refused");
+            if self.is_node && !problem.is_unavailable() && self.local.admission.grant() {
+                tracing::warn!(
+                    error = %problem,
+                    "cannot list this node, so a second agent with its name is not refused; a role gets the permission with \
+                     `tenure role allow --node`"
+                );
             }
             let is_forbidden = problem.is_forbidden();
             if is_forbidden {
@@ -310,7 +310,7 @@ impl Nodes {
         self.loss.send_replace(None);
         tokio::select! {
             Err(problem) = self.follow(&copy, changes, &history) => Err(problem),
-            holder = self.join_and_stay(has_records && self.follows_others) => holder,
+            holder = self.join_and_stay(has_records), if self.is_node => holder,
         }
     }
 
@@ -350,8 +350,7 @@ impl Nodes {
         if *self.revision.borrow() == 0 {
             names.extend(self.members().iter().map(|saved| saved.record.name.to_lowercase()));
         }
-        let members = members.map(|member| self.pinned(member));
-        let members: Members = members.filter(|member| self.like_consul || !member.is_down()).collect();
+        let members: Members = members.map(|member| self.pinned(member)).collect();
         if self.members() != members {
             self.members.send_replace(members);
             self.catalog.list().note_change_of_nodes(&names);

@@ -80,7 +80,7 @@ paths:
   /v1/agent/services:
     get:
       summary: The instances of this agent, by ID
-      x-needs: ServiceLists
+      x-needs: Find
       parameters:
         - &filter {name: filter, in: query, schema: {type: string, maxLength: 8192},
           description: "Only the rows that satisfy this expression of Consul's filter language, such as `blue in Tags and Port != 80`."}
@@ -88,13 +88,13 @@ paths:
   /v1/agent/checks:
     get:
       summary: The checks of this agent's node and instances, by ID
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: [*filter]
       responses: *consulObject
   /v1/agent/service/{id}:
     get:
       summary: One instance of this agent
-      x-needs: ServiceLists
+      x-needs: Find
       parameters:
         - &id {name: id, in: path, required: true, schema: {type: string}}
         - {name: hash, in: query, schema: {type: string},
@@ -157,7 +157,7 @@ paths:
   /v1/agent/health/service/id/{id}:
     get:
       summary: The health of one of this agent's instances, with `AggregatedStatus`, `Service` and `Checks`
-      x-needs: ServiceLists
+      x-needs: Find
       parameters:
         - *id
         - &healthFormat {name: format, in: query, schema: {type: string, enum: [json, text]},
@@ -171,7 +171,7 @@ paths:
   /v1/agent/health/service/name/{service}:
     get:
       summary: The same for each of this agent's instances of a service. The worst one decides the status code.
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: [{name: service, in: path, required: true, schema: {type: string}, example: web}, *healthFormat]
       responses: *ownHealth
   /v1/agent/check/register:
@@ -252,8 +252,8 @@ paths:
       responses: *catalogWritten
   /v1/catalog/services:
     get:
-      summary: The names of all services. Tags are included if the caller is allowed to list instances.
-      x-needs: Nothing
+      summary: The names and tags of all services.
+      x-needs: ServiceLists
       parameters: &blocking
         - &index {name: index, in: query, schema: {type: integer, minimum: 0},
           description: The `X-Consul-Index` of an earlier response of this agent. The request blocks until its own data changes.}
@@ -270,7 +270,7 @@ paths:
   /v1/catalog/service/{service}:
     get:
       summary: The instances of a service, without their health
-      x-needs: ServiceLists
+      x-needs: Find
       parameters:
         - &service {name: service, in: path, required: true, schema: {type: string}, example: web}
         - &tag {name: tag, in: query, schema: {type: array, items: {type: string}}, description: Only instances with all these tags.}
@@ -291,19 +291,19 @@ paths:
   /v1/health/service/{service}:
     get:
       summary: The instances of a service, each with `Node`, `Service` and `Checks`
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: [*service, *tag, {name: passing, in: query, schema: {type: boolean}}, *index, *wait, *maxStale, *consistent, *filter, *nodeMeta]
       responses: *consulList
   /v1/health/checks/{service}:
     get:
       summary: The checks of a service
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: [*service, *index, *wait, *maxStale, *consistent, *filter, *nodeMeta]
       responses: *consulList
   /v1/health/state/{state}:
     get:
       summary: All checks with this status, across all services
-      x-needs: ServiceLists
+      x-needs: Find
       parameters:
         - {name: state, in: path, required: true, schema: {type: string, enum: [any, passing, warning, critical]}}
         - *index
@@ -330,13 +330,13 @@ paths:
   /v1/catalog/nodes:
     get:
       summary: The agents that run, and the nodes of all instances
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: [*index, *wait, *maxStale, *consistent, *filter, *nodeMeta]
       responses: *consulList
   /v1/catalog/node/{node}:
     get:
       summary: A node with its instances by their IDs, or `null`
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: &ofNode
         - &node {name: node, in: path, required: true, schema: {type: string}, example: node-1}
         - *index
@@ -350,13 +350,13 @@ paths:
   /v1/catalog/node-services/{node}:
     get:
       summary: A node with a list of its instances
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: *ofNode
       responses: *consulNode
   /v1/health/node/{node}:
     get:
       summary: The checks of a node and of its instances
-      x-needs: ServiceLists
+      x-needs: Find
       parameters: *ofNode
       responses: *consulList
 

@@ -17,7 +17,7 @@ use tokio::{
 
 use super::{
     context::Context,
-    copies::catalog::Scope,
+    copies::catalog::{RECOVERY_MAX, Scope},
     local::{OwnInstance, split_id},
 };
 use crate::services::Instance;
@@ -25,14 +25,14 @@ use crate::services::Instance;
 /// The cluster gets this time to show a failure. Responses wait for the copy, and should mean that the cluster has the change.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// After an outage, the cluster lists the instances as late or not at all. They stay pinned this long, while they register again.
-pub(super) const CATCH_UP_TIME: Duration = Duration::from_secs(15);
-
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
     Connected,
     CutOff,
-    CatchingUp { until: Instant },
+    /// The cluster lists the instances as late or not at all. They stay pinned while they register again.
+    CatchingUp {
+        until: Instant,
+    },
 }
 
 /// Returns whether the last process ended before it had caught up after an outage. Call it while the list is still empty.
@@ -85,7 +85,7 @@ async fn keep_pinning(agent: &Context, phases: watch::Sender<Phase>) {
 fn next_phase(agent: &Context, phase: Phase) -> Phase {
     match phase {
         _ if agent.is_cut_off() => Phase::CutOff,
-        Phase::CutOff => Phase::CatchingUp { until: Instant::now() + CATCH_UP_TIME },
+        Phase::CutOff => Phase::CatchingUp { until: Instant::now() + RECOVERY_MAX },
         Phase::CatchingUp { until } if Instant::now() < until => phase,
         _ => Phase::Connected,
     }

@@ -72,15 +72,15 @@ routes! {
     PUT    "/v1/agent/reload"                             Admin         consul::membership::reload;
     PUT    "/v1/agent/leave"                              Admin         consul::membership::leave;
     PUT    "/v1/agent/force-leave/{node}"                 Admin         consul::membership::force_leave;
-    GET    "/v1/agent/services"                           ServiceLists  consul::service::list;
-    GET    "/v1/agent/checks"                             ServiceLists  consul::checks::list;
-    GET    "/v1/agent/service/{*id}"                      ServiceLists  consul::service::read;
+    GET    "/v1/agent/services"                           Find          consul::service::list;
+    GET    "/v1/agent/checks"                             Find          consul::checks::list;
+    GET    "/v1/agent/service/{*id}"                      Find          consul::service::read;
     PUT    "/v1/agent/service/register"                   App           consul::agent::register;
     PUT    "/v1/agent/service/deregister/{*id}"           App           consul::agent::deregister;
     PUT    "/v1/agent/service/maintenance/{*id}"          App           consul::checks::service_maintenance;
     PUT    "/v1/agent/maintenance"                        App           consul::checks::node_maintenance;
-    GET    "/v1/agent/health/service/id/{*id}"            ServiceLists  consul::checks::health_by_id;
-    GET    "/v1/agent/health/service/name/{service}"      ServiceLists  consul::checks::health_by_name;
+    GET    "/v1/agent/health/service/id/{*id}"            Find          consul::checks::health_by_id;
+    GET    "/v1/agent/health/service/name/{service}"      Find          consul::checks::health_by_name;
     PUT    "/v1/agent/check/register"                     App           consul::checks::register;
     PUT    "/v1/agent/check/deregister/{*check}"          App           consul::checks::deregister;
     PUT    "/v1/agent/check/pass/{*check}"                App           consul::checks::pass;
@@ -90,19 +90,19 @@ routes! {
     GET    "/v1/status/leader"                            Nothing       consul::agent::leader;
     PUT    "/v1/catalog/register"                         App           consul::external::register;
     PUT    "/v1/catalog/deregister"                       App           consul::external::deregister;
-    GET    "/v1/catalog/services"                         Nothing       consul::catalog::services;
-    GET    "/v1/catalog/service/{service}"                ServiceLists  consul::catalog::service;
+    GET    "/v1/catalog/services"                         ServiceLists  consul::catalog::services;
+    GET    "/v1/catalog/service/{service}"                Find          consul::catalog::service;
     GET    "/v1/catalog/datacenters"                      ServiceLists  consul::catalog::datacenters;
-    GET    "/v1/health/service/{service}"                 ServiceLists  consul::catalog::health;
-    GET    "/v1/health/checks/{service}"                  ServiceLists  consul::catalog::checks;
-    GET    "/v1/health/state/{state}"                     ServiceLists  consul::catalog::state;
+    GET    "/v1/health/service/{service}"                 Find          consul::catalog::health;
+    GET    "/v1/health/checks/{service}"                  Find          consul::catalog::checks;
+    GET    "/v1/health/state/{state}"                     Find          consul::catalog::state;
 
     GET    "/v1/agent/members"                            ServiceLists  consul::nodes::members;
     GET    "/v1/status/peers"                             ServiceLists  consul::nodes::peers;
-    GET    "/v1/catalog/nodes"                            ServiceLists  consul::nodes::list;
-    GET    "/v1/catalog/node/{node}"                      ServiceLists  consul::nodes::services;
-    GET    "/v1/catalog/node-services/{node}"             ServiceLists  consul::nodes::service_list;
-    GET    "/v1/health/node/{node}"                       ServiceLists  consul::nodes::checks;
+    GET    "/v1/catalog/nodes"                            Find          consul::nodes::list;
+    GET    "/v1/catalog/node/{node}"                      Find          consul::nodes::services;
+    GET    "/v1/catalog/node-services/{node}"             Find          consul::nodes::service_list;
+    GET    "/v1/health/node/{node}"                       Find          consul::nodes::checks;
 
     GET    "/v1/kv/"                                      Keys          consul::kv::read;
     PUT    "/v1/kv/"                                      Kv            consul::kv::write;
@@ -197,14 +197,6 @@ routes! {
     GET    "/api/v1/cluster/backup"                       Admin         api::cluster::backup;
 }
 
-/// A registration with a wrong method or path is refused, but the agent remembers its ID.
-static MISDIRECTED: Route = Route {
-    method: Method::PUT,
-    path: "",
-    need: Need::App,
-    handler: |call| Box::pin(consul::agent::note_misdirected(call)),
-};
-
 /// The routes by their paths.
 static ROUTER: LazyLock<Router<Vec<&Route>>> = LazyLock::new(|| {
     let mut by_path = BTreeMap::<_, Vec<_>>::new();
@@ -228,13 +220,7 @@ pub(super) async fn respond(
     let route = routes.iter().find(|route| route.accepts(method));
     let handled = match route {
         Some(route) => handle(Arc::clone(&agent), policy, route, parts, request).await,
-        None => {
-            let problem = no_route(&request, routes);
-            if consul::agent::is_misdirected(method, request.uri().path()) {
-                let _ = handle(Arc::clone(&agent), policy, &MISDIRECTED, parts, request).await;
-            }
-            Err(problem)
-        }
+        None => Err(no_route(&request, routes)),
     };
     let mut response = handled.unwrap_or_else(|problem| explain(&problem, is_consul));
     if response.status() == StatusCode::METHOD_NOT_ALLOWED {

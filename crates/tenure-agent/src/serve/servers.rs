@@ -1,4 +1,4 @@
-//! The service `consul`, in which Consul lists its servers. With `--like-consul`, its instances are the members of the cluster.
+//! The service `consul`, in which Consul lists its servers. Its instances are the members of the cluster.
 //!
 //! The cluster does not store these instances, so libraries and agents without the flag do not see them. Members have no leases, so each
 //! agent checks for itself whether they answer.
@@ -35,7 +35,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A change of the members has no revision, so it gives the agent local indexes. This key is in the range of the nodes. Writing it raises
 /// the shared indexes of all agents above the local ones.
-const CHANGE_KEY: &str = "/consul/node-change";
+pub(super) const CHANGE_KEY: &str = "/consul/node-change";
 
 #[derive(Default)]
 pub(super) struct Servers {
@@ -134,5 +134,5 @@ fn instance(member: &Member, answers: bool) -> Option<Arc<CheckedInstance>> {
     };
     // Members have no revisions. These are the same on all agents.
     let revisions = Revisions { create: 1, modify: 1 };
-    Some(Arc::new(CheckedInstance { instance, states: Box::default(), revisions }))
+    Some(Arc::new(CheckedInstance { instance, states: Box::default(), revisions, is_unconfirmed: false }))
 }

@@ -36,7 +36,8 @@ pub struct Settings {
     pub allows_plain_http: bool,
     /// Allows DNS on an address other than loopback. DNS has no authentication, so other machines can then see all services.
     pub allows_remote_dns: bool,
-    /// Callers on this machine need tokens too. Set it if the client has a login or a certificate, which callers would act with.
+    /// Callers on this machine need tokens too. Set it if the client has a login or a certificate, which callers would act with, or
+    /// if it uses a Unix socket that they cannot open.
     pub requires_tokens: bool,
     /// The files with the tokens of some roles. The agent creates the other tokens in the state directory.
     pub token_files: Vec<(Role, PathBuf)>,
@@ -50,7 +51,7 @@ pub struct Settings {
     pub datacenter: String,
     /// The TTL of each instance's lease; see [`Service`](crate::services::Service). The default is 10 s.
     pub ttl: Duration,
-    /// How long an instance is listed as late after its TTL has run out. The default is 30 s.
+    /// How long an instance is listed as late after its TTL has run out. The default is 72 h.
     pub grace: Duration,
     /// Files that declare services, or directories of such files.
     pub service_files: Vec<PathBuf>,
@@ -72,14 +73,10 @@ pub struct Settings {
     pub connection_count_max: usize,
     /// The maximum number of instances that this agent registers. The default is 20,000.
     pub instance_count_max: usize,
-    /// A deregistration names an instance of another agent only as `ID@NODE`.
-    pub requires_node_names: bool,
     /// The servers that resolve host names outside the agent's domains.
     pub dns_resolvers: Vec<SocketAddr>,
-    /// Checks, nodes, DNS and Consul's API behave as in Consul, where they differ by default.
-    pub like_consul: bool,
-    /// Replaces [`Settings::grace`] if [`Settings::like_consul`] is set. The default is 72 h.
-    pub grace_like_consul: Duration,
+    /// Lists the agent's node only once it has instances or a caller needs it. Until then, the agent writes nothing to the cluster.
+    pub joins_lazily: bool,
     /// The metadata of the agent's node.
     pub node_meta: BTreeMap<String, String>,
     /// Instances become late this long after the agent stops, if that is earlier than [`Settings::ttl`]. It does not change when they
@@ -141,7 +138,7 @@ impl Settings {
             address: None,
             datacenter: "dc1".to_owned(),
             ttl: Duration::from_secs(10),
-            grace: Duration::from_secs(30),
+            grace: REAP_AFTER,
             service_files: Vec::new(),
             check_networks: Vec::new(),
             supervisor: Vec::new(),
@@ -152,10 +149,8 @@ impl Settings {
             strict_sessions: false,
             connection_count_max: 10_000,
             instance_count_max: 20_000,
-            requires_node_names: false,
             dns_resolvers: Vec::new(),
-            like_consul: false,
-            grace_like_consul: REAP_AFTER,
+            joins_lazily: false,
             node_meta: BTreeMap::new(),
             critical_after: None,
             max_stale: None,
@@ -205,6 +200,11 @@ impl Settings {
             return invalid(format!("--node-meta: the key {key:?} has the reserved prefix consul-"));
         }
         check_meta(&self.node_meta).or_else(|why| invalid(format!("--node-meta: {why}")))
+    }
+
+    /// False for the agent of a console, which registers nothing, and writes only on request.
+    pub(super) fn is_node(&self) -> bool {
+        self.instance_count_max > 0
     }
 
     pub(super) fn uses_tls(&self, listen: &Listen) -> bool {

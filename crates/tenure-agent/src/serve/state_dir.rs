@@ -18,7 +18,7 @@ pub(super) struct StateDir {
 
 impl StateDir {
     pub(super) fn open(path: &Path) -> Result<StateDir, String> {
-        for folder in ["tokens", "instances", "reports", "former", "removals"] {
+        for folder in ["tokens", "instances", "reports", "removals"] {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(path.join(folder));
             created.map_err(|error| failed("create --state-dir", path, &error))?;
         }
@@ -57,19 +57,6 @@ impl StateDir {
         let written = file
             .and_then(|mut file| file.write_all(content).and_then(|()| file.set_len(content.len() as u64)));
         written.map_err(|error| failed("write", &path, &error))
-    }
-
-    /// Appends to a file durably.
-    pub(super) fn append(&self, name: &str, content: &[u8]) -> Result<(), String> {
-        let path = self.path.join(name);
-        let append = || {
-            let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
-            let is_new = file.metadata()?.len() == 0;
-            file.write_all(content)?;
-            file.sync_data()?;
-            if is_new { sync_parent(&path) } else { Ok(()) }
-        };
-        append().map_err(|error| failed("write", &path, &error))
     }
 
     /// `None` if the file does not exist.

@@ -12,16 +12,17 @@ use super::{
     check_state::CheckStatus,
     instance::{Health, INSTANCES, InstanceName},
     late,
-    node_leases::{find, is_like_consul},
+    node_leases::{find, has_grace_of_agent},
     value::Value,
 };
 
-const OUTPUT: &str = "its agent has stopped or is unreachable";
+/// It tells this mark from a failed check.
+pub(crate) const OUTPUT: &str = "its agent has stopped or is unreachable";
 
 pub(crate) struct LateInstance {
     name: InstanceName,
     pub(crate) late_for: Duration,
-    /// It has the grace period of `--like-consul`.
+    /// It has the default grace period of agents, or a longer one.
     pub(crate) stays_listed: bool,
 }
 
@@ -36,7 +37,7 @@ impl LateInstance {
     fn all_of(lease: &Lease) -> Vec<LateInstance> {
         let late_for = Duration::from_millis(lease.late_ms);
         let names = lease.keys.iter().filter_map(|key| InstanceName::of_key(key, INSTANCES));
-        names.map(|name| LateInstance { name, late_for, stays_listed: is_like_consul(lease) }).collect()
+        names.map(|name| LateInstance { name, late_for, stays_listed: has_grace_of_agent(lease) }).collect()
     }
 
     pub(crate) fn service(&self) -> &str {

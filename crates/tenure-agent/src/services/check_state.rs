@@ -1,4 +1,4 @@
-//! The stored status of one health check. An agent writes these into the field `checks` of an instance's value, so that all agents can
+//! The stored status of one health check. A registration writes these into the field `checks` of an instance's value, so that all agents can
 //! show them.
 //!
 //! The field only explains the value's `health`, which alone decides. So readers that do not know the field lose nothing.
@@ -9,6 +9,7 @@ use super::{
     health::{Phase, Verdict},
     instance::shorten_to,
     outcome::{Level, Outcome},
+    spec::CheckSpec,
 };
 
 /// How much of the notes and the output of a node's check is copied. Each of thousands of instances can have a copy.
@@ -100,6 +101,17 @@ impl CheckState {
         let output = format!("{}: {detail:.COPIED_CHARS_MAX$}", self.name);
         Some(Verdict { phase, output: output.trim_end_matches([':', ' ']).to_owned() })
     }
+}
+
+/// How the checks of a library's instance are listed, apart from their results. Their targets can contain passwords, so they are numbered.
+pub(super) fn labels(instance_id: &str, checks: &[CheckSpec]) -> Vec<CheckState> {
+    let label = |(number, check): (usize, &CheckSpec)| CheckState {
+        id: format!("service:{instance_id}:{number}").into(),
+        name: format!("Check {number} ({})", check.action.kind()).into(),
+        kind: check.action.kind().into(),
+        ..CheckState::default()
+    };
+    (1..).zip(checks).map(label).collect()
 }
 
 /// The checks with their results.

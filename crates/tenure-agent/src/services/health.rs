@@ -283,7 +283,7 @@ struct ThresholdCounter {
 
 impl ThresholdCounter {
     fn new(schedule: &Schedule, now: Instant) -> ThresholdCounter {
-        let Schedule { warn, fail, pass, drop_after, like_consul, .. } = *schedule;
+        let Schedule { warn, fail, pass, drop_after, has_consul_rules, .. } = *schedule;
         ThresholdCounter {
             warn,
             fail,
@@ -293,7 +293,7 @@ impl ThresholdCounter {
             failure_count: 0,
             success_count: 0,
             warns_of_failures: false,
-            skips_thresholds: like_consul,
+            skips_thresholds: has_consul_rules,
             unhealthy_since: now,
         }
     }

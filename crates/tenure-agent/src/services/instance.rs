@@ -106,6 +106,11 @@ impl Record {
     }
 }
 
+/// Whether so many instances of a service are late that they have more likely lost the cluster than died.
+pub(crate) fn is_cut_off(healthy_count: usize, late_count: usize) -> bool {
+    late_count >= 3 && healthy_count < late_count
+}
+
 /// `host:port`, with brackets around an IPv6 address.
 pub fn endpoint(host: &str, port: u16) -> String {
     let is_bare_ipv6 = host.contains(':') && !host.starts_with('[');

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tenure_client::mvccpb::KeyValue;
+use tenure_client::{KeyRange, mvccpb::KeyValue};
 
 use super::check_state::CheckState;
 
@@ -36,7 +36,7 @@ pub(crate) struct Node {
     /// A hash of the path of its state directory.
     #[serde(default)]
     pub(crate) directory: String,
-    /// It renews its lease every few seconds, and does not share its name.
+    /// It renews its lease every few seconds, and does not share its name. Older agents did not always set this.
     #[serde(default)]
     pub(crate) guards_name: bool,
     #[serde(skip)]
@@ -64,9 +64,9 @@ pub(crate) struct NodeRecord {
     /// Its agent was removed with `leave` or `force-leave`.
     #[serde(rename = "left", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_left: bool,
-    /// Its agent has `--like-consul`, so it is a problem if that stops without leaving.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) like_consul: bool,
+    /// It is a problem if its agent stops without leaving. Older agents did not always set this.
+    #[serde(rename = "like_consul", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) outlives_agent: bool,
 }
 
 impl Node {
@@ -95,4 +95,9 @@ pub(crate) fn key(name: &str) -> String {
 
 pub(crate) fn record_key(name: &str) -> String {
     format!("{RECORDS}{}", name.to_lowercase())
+}
+
+/// The keys that the agent of a node writes, and those that it reads.
+pub fn node_key_ranges(name: &str) -> ([KeyRange; 2], KeyRange) {
+    ([KeyRange::one(key(name)), KeyRange::one(record_key(name))], KeyRange::prefix(NODES_AND_RECORDS))
 }

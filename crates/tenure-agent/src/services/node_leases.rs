@@ -56,14 +56,14 @@ fn is_of_instance(lease: &Lease) -> bool {
     let Some(name) = InstanceName::of_key(lease.holder.as_bytes(), "") else { return false };
     match lease.key_count {
         // It has lost its key to a newer registration.
-        0 => is_like_consul(lease),
+        0 => has_grace_of_agent(lease),
         1 => lease.keys == [name.instance_key()],
         _ => false,
     }
 }
 
-/// Whether it has the grace period of `--like-consul`.
-pub(super) fn is_like_consul(lease: &Lease) -> bool {
+/// Whether it has the default grace period of agents, or a longer one.
+pub(super) fn has_grace_of_agent(lease: &Lease) -> bool {
     u128::from(lease.grace_ms) >= REAP_AFTER.as_millis()
 }
 

@@ -34,7 +34,7 @@ pub(super) struct ProbeOptions {
     tls: Tls,
     /// Set if the author of the check is not trusted. Then the output also contains no text of the response.
     reach: Option<Arc<Reach>>,
-    like_consul: bool,
+    has_consul_rules: bool,
 }
 
 /// A check with its complete target.
@@ -58,7 +58,7 @@ pub(super) enum Probe {
     Command {
         supervisor: Vec<OsString>,
         command: String,
-        like_consul: bool,
+        has_consul_rules: bool,
     },
     #[cfg(test)]
     Scripted(script::Script),
@@ -68,8 +68,8 @@ impl Probe {
     /// `None` for reports, which need no probe.
     pub(super) fn new(spec: CheckSpec, defaults: &Defaults) -> Result<Option<Probe>, CheckError> {
         let tls = spec.tls.unwrap_or_else(|| defaults.tls.clone());
-        let like_consul = spec.schedule.like_consul;
-        let options = Box::new(ProbeOptions { tls, reach: defaults.reach.cloned(), like_consul });
+        let has_consul_rules = spec.schedule.has_consul_rules;
+        let options = Box::new(ProbeOptions { tls, reach: defaults.reach.cloned(), has_consul_rules });
         let server = |destination: &Destination| destination.server(defaults.address, defaults.port);
         Ok(Some(match spec.action {
             Action::Http(to, request) => {
@@ -78,7 +78,7 @@ impl Probe {
             Action::Tcp(to) => Probe::Tcp { server: server(&to)?, options },
             Action::Grpc(to) => Probe::Grpc { server: server(&to)?, options, service: to.path },
             Action::Command(command) => {
-                Probe::Command { supervisor: defaults.supervisor.to_vec(), command, like_consul }
+                Probe::Command { supervisor: defaults.supervisor.to_vec(), command, has_consul_rules }
             }
             Action::Report => return Ok(None),
         }))
@@ -94,8 +94,8 @@ impl Probe {
             Probe::Grpc { server, options, service } => {
                 grpc::check(server, options, service).await.map(passing)
             }
-            Probe::Command { supervisor, command, like_consul } => {
-                command::run(supervisor, command, *like_consul).await
+            Probe::Command { supervisor, command, has_consul_rules } => {
+                command::run(supervisor, command, *has_consul_rules).await
             }
             #[cfg(test)]
             Probe::Scripted(script) => script.run().await.map(passing),
@@ -105,7 +105,7 @@ impl Probe {
 
     /// Whether one timeout makes the check critical, whatever its thresholds are.
     pub(super) fn fails_at_first_timeout(&self) -> bool {
-        matches!(self, Probe::Command { like_consul: true, .. })
+        matches!(self, Probe::Command { has_consul_rules: true, .. })
     }
 }
 

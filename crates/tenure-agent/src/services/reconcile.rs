@@ -291,9 +291,9 @@ impl Registrar {
     fn encode(&self, outcome: Outcome, is_stand_in: bool) -> Vec<u8> {
         let (health, output) = outcome.encode();
         let Value { record, checks, .. } = Value::decode(&self.value, &self.name.id);
-        let checks = checks.zip(self.node_checks.as_ref());
-        let checks =
-            checks.map(|(own, node)| check_state::pack(own, &self.checks.verdicts.borrow(), &node.borrow()));
+        let node = self.node_checks.as_ref().map(watch::Receiver::borrow);
+        let node = node.as_deref().map_or(&[][..], Vec::as_slice);
+        let checks = checks.map(|own| check_state::pack(own, &self.checks.verdicts.borrow(), node));
         Value { record: Record { health, output, ..record }, is_stand_in, checks }.encode()
     }
 

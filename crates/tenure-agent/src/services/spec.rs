@@ -80,8 +80,22 @@ pub(crate) struct Schedule {
     pub(crate) report_age: Duration,
     /// It can only lower the limit that all outputs have.
     pub(crate) output_bytes_max: u16,
-    /// Exit code 1 and HTTP status 429 are warnings. The first result and the timeout of a command count without the thresholds.
-    pub(crate) like_consul: bool,
+    /// Set for a check in Consul's format. Exit code 1 and HTTP status 429 are then warnings. The first result and the timeout of a
+    /// command count without the thresholds.
+    pub(crate) has_consul_rules: bool,
+}
+
+impl Action {
+    /// In Consul's words.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Action::Http(..) => "http",
+            Action::Tcp(_) => "tcp",
+            Action::Grpc(_) => "grpc",
+            Action::Command(_) => "script",
+            Action::Report => "ttl",
+        }
+    }
 }
 
 /// The error for an invalid health check.
@@ -218,7 +232,7 @@ impl Schedule {
         drop_after: None,
         report_age: Duration::ZERO,
         output_bytes_max: u16::MAX,
-        like_consul: false,
+        has_consul_rules: false,
     };
 
     pub(super) fn validate(&self) -> Result<(), CheckError> {

@@ -17,7 +17,7 @@ pub(super) struct Value {
     /// Set if the process that wrote the value gives way to a newer one.
     #[serde(rename = "stand_in", skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_stand_in: bool,
-    /// Only agents write this.
+    /// Agents write this, and so do registrations with several checks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) checks: Option<Vec<CheckState>>,
 }

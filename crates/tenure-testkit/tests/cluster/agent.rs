@@ -14,6 +14,7 @@ mod kv;
 mod kv_locks;
 mod kv_sets;
 mod membership;
+mod missing;
 mod nodes;
 mod operators;
 mod registrations;

@@ -57,7 +57,11 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-agent/src/services/listing/recovery.rs", "how long instances may take to return"),
     ("crates/tenure-agent/src/serve/copies/catalog/list/preview.rs", "when the last change arrived"),
     ("crates/tenure-agent/src/serve/xds/feed/clusters.rs", "how long a service has been empty"),
-    ("crates/tenure-agent/src/serve/xds/feed/recovery.rs", "how long instances may take to return"),
+    (
+        "crates/tenure-agent/src/serve/copies/catalog/list/unconfirmed.rs",
+        "how long an instance has been missing",
+    ),
+    ("crates/tenure-agent/src/serve/missing_instances.rs", "when to probe missing instances"),
     ("crates/tenure-agent/src/serve/xds/feed/service.rs", "how long to wait for host names"),
     ("crates/tenure-agent/src/serve/xds/feed/subscriber.rs", "the dates in the versions of xDS"),
     ("crates/tenure-agent/src/serve/own_instances.rs", "how long ago an outage ended"),

@@ -14,14 +14,14 @@ use crate::duration;
 /// The agent runs next to your applications. It speaks Consul's API, DNS, xDS and plain HTTP. It checks the health of the instances that
 /// register with it, renews their leases, and answers reads from an up-to-date local copy of the data.
 ///
-/// Callers act with the agent's permissions. They need a token if the agent logs in to the cluster or has a client
-/// certificate, or if they connect to an address that other machines can reach.
+/// Callers act with the agent's permissions. They need a token if the agent logs in to the cluster, has a client
+/// certificate or reaches it through a Unix socket, or if they connect to an address that other machines can reach.
 ///
 /// Changed certificates need no restart, and SIGHUP reloads --services. When the agent stops, its instances stay in the list until their leases expire. A restart
 /// that takes less than two thirds of --ttl does not affect them.
 ///
-/// A file for --services contains one registration, or Consul's fields `service`, `services`, `check` and `checks`. Its extension must
-/// match its format. In a directory, the agent skips hidden files and other extensions. A check of a service can also be a string, as for
+/// A file for --services contains one registration, or Consul's fields `service`, `services`, `check` and `checks`. Consul's own
+/// settings next to them have no effect. The extension must match the format. In a directory, the agent skips hidden files and other extensions. A check of a service can also be a string, as for
 /// `service register --check`. If a file is invalid at a reload, the agent logs the error and leaves all services unchanged.
 ///
 /// If an instance from a file is removed because its checks fail, it is registered again when they pass. If you deregister it, it is
@@ -70,12 +70,9 @@ pub struct Agent {
     /// port 8502.
     #[arg(long, env = "TENURE_AGENT_XDS", value_name = "ADDRESS", value_parser = address_or_off, default_value = "off")]
     pub xds: AddressOrOff,
-    /// Behave as Consul does in checks, nodes, DNS answers and Consul's API
-    ///
-    /// For example, a dead agent's node stays listed as failed for 72 hours, and its instances as critical. The agent refuses to run if
-    /// another running agent has its --node.
-    #[arg(long)]
-    pub like_consul: bool,
+    /// Has no effect: the agent always behaves as Consul does
+    #[arg(long, hide = true)]
+    like_consul: bool,
     /// Remove the node and its instances from the cluster when a signal stops the agent
     ///
     /// Use it for agents that never return with the same --node, such as those in pods without a volume.
@@ -159,21 +156,22 @@ pub struct Services {
     /// How long instances stay healthy after the agent stops
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "10s")]
     pub ttl: Duration,
-    /// How long instances are listed as late after --ttl has elapsed [default: 30s, or 72h with --like-consul]
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true)]
-    pub grace: Option<Duration>,
+    /// How long instances are listed as late after --ttl has elapsed
+    #[arg(long, value_name = "TIME", value_parser = duration::parse, allow_hyphen_values = true, default_value = "72h")]
+    pub grace: Duration,
     /// Make instances critical this long after the agent stops, if that is earlier than --ttl
     ///
     /// They are still removed after --ttl and --grace, and Consul's sessions still end after --ttl. With etcd as the cluster,
     /// they are removed after this time.
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true)]
     pub critical_after: Option<Duration>,
-    /// Also allow checks that are registered over HTTP to connect to this network, such as 10.0.0.0/8. Can be repeated
+    /// Also allow checks that are registered over HTTP to connect to this network, such as 10.0.0.0/8. The agent may then also probe
+    /// late instances there. Can be repeated
     #[arg(long, value_name = "CIDR", value_parser = network, value_delimiter = ',')]
     pub allow_check_network: Vec<IpNet>,
-    /// Deregister an instance of another agent only if the request names it as ID@NODE
-    #[arg(long)]
-    pub require_node_names: bool,
+    /// Has no effect: an instance of another agent always needs ID@NODE
+    #[arg(long, hide = true)]
+    require_node_names: bool,
     #[command(flatten)]
     pub check_tls: CheckTls,
 }

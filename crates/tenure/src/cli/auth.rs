@@ -282,6 +282,9 @@ pub struct Features {
     /// Create, read and end the web sessions that have no namespace
     #[arg(long)]
     pub sessions: bool,
+    /// Run the agent with this --node, and list the other nodes. A second agent with its name is then refused
+    #[arg(long, value_name = "NAME")]
+    pub node: Vec<String>,
     /// Run an agent that serves Consul's KV store, sessions and nodes
     #[arg(long)]
     pub consul: bool,

@@ -27,7 +27,6 @@ pub async fn agent(client: &Client, user: Option<String>, args: cli::Agent) -> R
     let leaves_on_terminate = args.leave_on_terminate;
     let mut settings = settings(args)?;
     settings.user = user;
-    settings.requires_tokens |= client.has_credentials();
     let tokens = settings.state_dir.join("tokens");
     let agent = start(client.clone(), settings).await?;
     tracing::info!(
@@ -79,7 +78,6 @@ fn settings(args: cli::Agent) -> Result<Settings> {
     settings.dns = dns.0;
     settings.dns_resolvers = dns_resolver;
     settings.xds = args.xds.0;
-    settings.like_consul = args.like_consul;
     settings.max_stale = args.max_stale;
 
     settings.tls = access.tls_cert.zip(access.tls_key);
@@ -102,12 +100,8 @@ fn settings(args: cli::Agent) -> Result<Settings> {
     settings.address = services.address;
     settings.datacenter = services.datacenter;
     settings.ttl = services.ttl;
-    if let Some(grace) = services.grace {
-        settings.grace = grace;
-        settings.grace_like_consul = grace;
-    }
+    settings.grace = services.grace;
     settings.critical_after = services.critical_after;
-    settings.requires_node_names = services.require_node_names;
     settings.check_networks = services.allow_check_network;
     settings.check_tls = services.check_tls.settings().map_err(|error| Failure::Usage(error.to_string()))?;
 

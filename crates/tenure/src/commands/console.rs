@@ -34,7 +34,7 @@ pub async fn console(client: &Client, args: &cli::Console, out: &mut Out) -> Res
     settings.dns = None;
     settings.saves_copy = false;
     settings.instance_count_max = 0;
-    settings.requires_tokens = args.read_only || client.has_credentials();
+    settings.requires_tokens = args.read_only;
     let agent = start(client.clone(), settings).await?;
 
     let mut url = format!("{}/ui/", agent.urls()[0]);

@@ -55,7 +55,6 @@ The agent (see tenure agent --help) uses a free port if its own is taken. It doe
   --dns-port 8600                              for DNS
   --xds 8502                                   also serves xDS, for Envoy and gRPC, on this port or loopback address
   --services PATH                              declares services in a file or a directory
-  --like-consul                                behaves as Consul does. At the end, it tries for up to 20 s to leave the cluster
   --no-agent                                   starts only the server
 
 To see Tenure at work:
@@ -99,7 +98,7 @@ pub const FLAGS: [(&str, &str, bool); 9] = [
     ("dns-port", "Port of the agent for DNS", true),
     ("xds", "Port or loopback address of the agent for xDS", true),
     ("services", "Declare services in this file or directory", true),
-    ("like-consul", "Make the agent behave as Consul does", false),
+    ("like-consul", "Has no effect", false),
     ("no-agent", "Start only the server", false),
     ("demo", "Run the clients of a small shop", false),
     ("members", "Start a cluster with this number of members", true),
@@ -117,7 +116,6 @@ pub struct Dev {
     dns_port: Option<u16>,
     xds: Option<SocketAddr>,
     service_files: Vec<PathBuf>,
-    like_consul: bool,
     has_no_agent: bool,
     has_demo: bool,
 }
@@ -127,7 +125,7 @@ pub struct Dev {
 pub struct Clients {
     /// With its state directory.
     agent: Option<(Agent, TempDir)>,
-    /// The agent leaves when it stops. The next one has another state directory, and would have to wait for the name.
+    /// The agent leaves when it stops, unless the data is temporary. The next one has another state directory, and would have to wait for the name.
     leaves: bool,
     demo: Option<Demo>,
 }
@@ -238,7 +236,7 @@ impl Dev {
                 "dns-port" => self.dns_port = Some(port(text())?),
                 "xds" => self.xds = Some(xds_address(&text())?),
                 "services" => self.service_files.push(text().into()),
-                "like-consul" => self.like_consul = switch()?,
+                "like-consul" => _ = switch()?,
                 "no-agent" => self.has_no_agent = switch()?,
                 "demo" => self.has_demo = switch()?,
                 _ => rest.push(arg),
@@ -257,7 +255,7 @@ impl Dev {
     /// The server is useful without its clients, so failures are only logged.
     pub async fn start_clients(&self, urls: &[ListenUrl]) -> Clients {
         let endpoints: Vec<_> = urls.iter().filter(|url| !url.is_tls()).map(ToString::to_string).collect();
-        let mut clients = Clients { leaves: self.like_consul, ..Clients::default() };
+        let mut clients = Clients { leaves: self.temporary.is_none(), ..Clients::default() };
         if !self.has_no_agent {
             let started = self.start_agent(&endpoints).await;
             clients.agent =
@@ -283,7 +281,7 @@ impl Dev {
         settings.dns = self.dns_port.map(loopback).or(settings.dns);
         settings.xds = self.xds;
         settings.service_files.clone_from(&self.service_files);
-        settings.like_consul = self.like_consul;
+        settings.joins_lazily = true;
         settings.moves_ports = true;
         settings.saves_copy = false;
         Ok((agent::start(client, settings).await?, dir))

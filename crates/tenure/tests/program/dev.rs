@@ -313,10 +313,10 @@ fn clusters_that_cannot_work_are_refused() {
 }
 
 #[test]
-fn with_like_consul_a_restart_need_not_wait_for_the_name_of_the_node() {
+fn a_restart_need_not_wait_for_the_name_of_the_node() {
     let data = tempfile::tempdir().expect("a directory");
     for _ in 0..2 {
-        let mut dev = Dev::start(&["--like-consul", &format!("--data-dir={}/data", data.path().display())]);
+        let mut dev = Dev::start(&[&format!("--data-dir={}/data", data.path().display())]);
         let agent = dev.between("The agent listens on http://", ",");
         assert_eq!(Request::new(agent, "GET", "/v1/agent/self").send().json()["Config"]["Version"], "1.22.0");
         Request::new(agent, "PUT", "/v1/session/create").body("{}").send().ok();
@@ -325,9 +325,9 @@ fn with_like_consul_a_restart_need_not_wait_for_the_name_of_the_node() {
 }
 
 #[test]
-fn with_like_consul_the_agent_leaves_although_the_cluster_is_slow() {
+fn the_agent_leaves_although_the_cluster_is_slow() {
     let data = tempfile::tempdir().expect("a directory");
-    let flags = ["--like-consul", "--members=2", &format!("--data-dir={}/data", data.path().display())];
+    let flags = ["--members=2", &format!("--data-dir={}/data", data.path().display())];
     let start = || {
         let dev = Dev::start(&flags);
         let agent = dev.between("The agent listens on http://", ",");
@@ -345,8 +345,9 @@ fn with_like_consul_the_agent_leaves_although_the_cluster_is_slow() {
 }
 
 #[test]
-fn with_like_consul_dev_warns_if_the_agent_cannot_leave() {
-    let mut dev = Dev::start(&["--like-consul", "--members=2"]);
+fn dev_warns_if_the_agent_cannot_leave() {
+    let data = tempfile::tempdir().expect("a directory");
+    let mut dev = Dev::start(&["--members=2", &format!("--data-dir={}/data", data.path().display())]);
     send_signal(dev.members()[0].id, Signal::KILL);
     dev.process.stderr.wait_for("was killed by signal 9");
     dev.stop();
@@ -355,7 +356,9 @@ fn with_like_consul_dev_warns_if_the_agent_cannot_leave() {
 
 #[test]
 fn a_second_signal_ends_the_wait_for_the_agent_to_leave() {
-    let mut dev = Dev::start(&["--like-consul", "--listen-peer-urls=http://127.0.0.1:0"]);
+    let data = tempfile::tempdir().expect("a directory");
+    let data_dir = format!("--data-dir={}/data", data.path().display());
+    let mut dev = Dev::start(&["--listen-peer-urls=http://127.0.0.1:0", &data_dir]);
     let agent = dev.between("The agent listens on http://", ",");
     Request::new(agent, "PUT", "/v1/session/create").body("{}").send().ok();
     // The new member never answers, so the cluster loses its quorum.

@@ -72,6 +72,11 @@ pub enum Detail {
         healthy: usize,
         instances: usize,
     },
+    /// Most instances are late. They may have lost only the cluster.
+    ServiceCutOff {
+        healthy: usize,
+        late: usize,
+    },
     ServiceInMaintenance,
     ServiceWarning,
     NodeFailing {
@@ -114,7 +119,7 @@ pub enum Detail {
     LongQueue {
         waiting: usize,
     },
-    /// An agent with `--like-consul` has stopped without leaving.
+    /// An agent has stopped without leaving.
     NodeDown,
 }
 
@@ -150,6 +155,7 @@ kinds! {
     QuorumLost            "quorum_lost"             Warning;
     StoreNearlyFull       "store_nearly_full"       Warning;
     NodeDown              "node_down"               Warning;
+    ServiceCutOff         "service_cut_off"         Warning;
     ServiceLate           "service_late"            Warning;
     ServiceWarning        "service_warning"         Warning;
     JobMissed             "job_missed"              Warning;
@@ -205,6 +211,9 @@ fn sentence(name: &Text, detail: &Detail) -> String {
         ServiceLate { healthy, instances } => {
             format!("service {name} has late instances: {healthy} of {instances} healthy")
         }
+        ServiceCutOff { late, .. } => format!(
+            "{late} instances of service {name} may have lost the cluster; for up to 15 minutes, agents list those that accept connections"
+        ),
         ServiceInMaintenance => format!("all instances of service {name} are in maintenance"),
         ServiceWarning => format!("a check of service {name} warns"),
         NodeFailing { check } => format!("the check {check} of node {name} is critical"),

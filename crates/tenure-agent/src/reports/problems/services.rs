@@ -14,7 +14,7 @@ use crate::{
     cron::local_ms,
     reports::services::counts,
     services::{
-        CheckStatus, Instance, Level, Removal, State, list_instances,
+        CheckStatus, Instance, Level, Removal, State, is_cut_off, list_instances,
         node::{NODES, NODES_AND_RECORDS, Node, NodeRecord},
     },
     view,
@@ -54,6 +54,12 @@ pub fn of_services<'a>(
     for one in &services {
         let detail = health(one, warning.contains(&one.service));
         problems.extend(detail.map(|detail| Problem::new(&one.service, detail)));
+        if is_cut_off(one.healthy, one.late) {
+            problems.push(Problem::new(
+                &one.service,
+                Detail::ServiceCutOff { healthy: one.healthy, late: one.late },
+            ));
+        }
     }
     let checked = recent.len();
     Findings::new(problems, (checked >= Removal::COUNT_MAX).then_some(Obstacle::Truncated { checked }))
@@ -134,7 +140,7 @@ pub fn of_nodes(nodes: &[Node], records: &[NodeRecord]) -> Findings {
     };
     let running: HashSet<_> = nodes.iter().map(|node| node.name.to_lowercase()).collect();
     let down = (records.iter())
-        .filter(|one| one.like_consul && !one.has_left && !running.contains(&one.name.to_lowercase()))
+        .filter(|one| one.outlives_agent && !one.has_left && !running.contains(&one.name.to_lowercase()))
         .map(|one| Problem::new(&one.name, Detail::NodeDown));
     Findings::new(nodes.iter().filter_map(problem).chain(down).collect(), None)
 }

@@ -2,9 +2,11 @@
 
 use serde::Serialize;
 
-use crate::services::{CheckState, CheckStatus};
+use crate::{
+    serve::instance::CheckedInstance,
+    services::{CheckState, CheckStatus},
+};
 
-/// The ID and the name are empty if they are the defaults.
 #[derive(Serialize)]
 pub(super) struct Check {
     id: Box<str>,
@@ -14,6 +16,16 @@ pub(super) struct Check {
     status: CheckStatus,
     output: Box<str>,
     is_of_node: bool,
+}
+
+impl Check {
+    /// The stored form omits a default ID and name.
+    pub(super) fn all_of(instance: &CheckedInstance) -> Vec<Check> {
+        let checks = instance.states.iter().zip(instance.checks());
+        checks
+            .map(|(state, full)| Check { id: full.id.into(), name: full.name.into(), ..state.into() })
+            .collect()
+    }
 }
 
 impl From<&CheckState> for Check {

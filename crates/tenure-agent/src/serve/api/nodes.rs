@@ -77,7 +77,7 @@ async fn records(client: &Client, read: Get) -> Result<Vec<NodeRecord>> {
         Err(error) if error.is_permission_denied() => Vec::new(),
         response => response?.kvs,
     };
-    let stays = |record: &NodeRecord| record.is_external || (record.like_consul && !record.has_left);
+    let stays = |record: &NodeRecord| record.is_external || (record.outlives_agent && !record.has_left);
     Ok(stored.iter().filter_map(NodeRecord::decode).filter(stays).collect())
 }
 

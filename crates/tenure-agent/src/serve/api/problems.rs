@@ -20,6 +20,7 @@ use crate::{
         },
         problem::Result,
     },
+    services::{Instance, State},
 };
 
 const ROUTE_REUSE: Reuse = Reuse { factor: 10, min: Duration::from_secs(1), max: Duration::from_secs(5) };
@@ -70,5 +71,13 @@ async fn check_copies(agent: Arc<Context>) -> BTreeMap<Area, Findings> {
 async fn check_services(agent: &Context) -> Option<Findings> {
     agent.catalog.age(None).await.ok().filter(|age| *age < OUTDATED_AFTER)?;
     let removals = agent.removals.list().await.ok()?;
-    Some(services::of_services(agent.catalog.list().instances(), removals.iter().map(Arc::as_ref)))
+    let list = agent.catalog.list();
+    let (unconfirmed, others): (Vec<_>, Vec<_>) =
+        list.checked_instances().partition(|one| one.is_unconfirmed);
+    let late =
+        Vec::from_iter(unconfirmed.iter().map(|one| Instance { state: State::Late, ..one.instance.clone() }));
+    Some(services::of_services(
+        others.iter().map(|one| &one.instance).chain(&late),
+        removals.iter().map(Arc::as_ref),
+    ))
 }

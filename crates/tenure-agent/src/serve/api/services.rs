@@ -76,7 +76,7 @@ async fn respond<T: Serialize>(
 ) -> Result<Response> {
     let paging = Paging::of(&call.query)?;
     let catalog = Arc::clone(&call.agent.catalog);
-    let age = catalog.age(service).await?;
+    let age = catalog.ask(service).await?;
     if !events::is_wanted(call) {
         return Ok(with_age(page(&catalog.list(), &paging).respond(), age));
     }

@@ -1,16 +1,12 @@
 //! Consul's `/v1/agent/` and `/v1/status/` routes: they register and deregister the service instances of this agent, and name
 //! the cluster's leader.
 
-use hyper::{Method, StatusCode};
-use serde_json::{Map, Value};
-
 use super::query::check_parameters;
 use crate::{
     serve::{
-        fields::Fields,
-        http::call::{BODY_BYTES_MAX, Call, Response, empty, encode, json},
+        http::call::{Call, Response, empty, json},
         instance::{self, CheckedInstance},
-        local::{OwnInstance, intended_id, split_id},
+        local::{OwnInstance, split_id},
         problem::{Problem, Result},
     },
     services::{CheckState, CheckStatus, Instance, Record},
@@ -22,9 +18,6 @@ pub(super) const REGISTRATION_BYTES_MAX: usize = 512 * 1024;
 const USE_FULL_NAME: &str =
     "use ID@NODE for an instance of another agent, and SERVICE/ID for one without an agent";
 
-/// How many IDs of one request are remembered. Each is a write to the disk.
-const REFUSED_IDS_MAX: usize = 64;
-
 pub(in crate::serve) async fn leader(call: Call) -> Result<Response> {
     check_parameters(&call)?;
     // The reason would name the endpoints, and the caller needs no token.
@@ -33,68 +26,20 @@ pub(in crate::serve) async fn leader(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
-    // Even a registration that is too large is read, for its ID.
-    let object = call.object(BODY_BYTES_MAX).await?;
-    let id = intended_id(&object).unwrap_or_default();
-    match accept(&call, &object).await {
-        Ok(Some(Instance { service, id: stored_id, record, .. })) => {
-            let is_same =
-                |CheckedInstance { instance: Instance { record: found, .. }, states, .. }: &CheckedInstance| {
-                    let has_checks =
-                        |(_, own): (_, Vec<_>)| own.iter().map(brief).eq(states.iter().map(brief));
-                    *found == Record { health: found.health, output: found.output.clone(), ..record.clone() }
-                        && call.agent.local.instance(&id).is_none_or(has_checks)
-                };
-            call.agent
-                .catalog
-                .wait_for_checks(&service, &stored_id, |found| found.is_some_and(is_same))
-                .await;
-        }
-        Ok(None) => {}
-        Err(problem) => {
-            remember(&call, object).await;
-            return Err(problem);
-        }
+    check_parameters(&call)?;
+    let object = call.object(REGISTRATION_BYTES_MAX).await?;
+    let local = &call.agent.local;
+    let registered = local.register(&object, call.query.switch("replace-existing-checks")?).await?;
+    if let Some(Instance { service, id, record, .. }) = registered {
+        let is_same =
+            |CheckedInstance { instance: Instance { record: found, .. }, states, .. }: &CheckedInstance| {
+                let has_checks = |(_, own): (_, Vec<_>)| own.iter().map(brief).eq(states.iter().map(brief));
+                *found == Record { health: found.health, output: found.output.clone(), ..record.clone() }
+                    && local.instance(split_id(&id).0).is_none_or(has_checks)
+            };
+        call.agent.catalog.wait_for_checks(&service, &id, |found| found.is_some_and(is_same)).await;
     }
     Ok(empty())
-}
-
-/// Whether a request without a route is meant to register an instance.
-pub(in crate::serve) fn is_misdirected(method: &Method, path: &str) -> bool {
-    [Method::PUT, Method::POST].contains(method)
-        && ["/v1/agent/service/register", "/v1/catalog/register"].contains(&path.trim_end_matches('/'))
-}
-
-/// Reads the IDs of such a request. The caller refuses it.
-pub(in crate::serve) async fn note_misdirected(mut call: Call) -> Result<Response> {
-    let object = call.object(BODY_BYTES_MAX).await?;
-    remember(&call, object).await;
-    Ok(empty())
-}
-
-/// Remembers the IDs of a refused registration, also if it has the format of a service file or of Consul's catalog.
-pub(super) async fn remember(call: &Call, object: Map<String, Value>) {
-    let outer = intended_id(&object);
-    let mut fields = Fields::new(object);
-    let inner = ["Service", "Services"].into_iter().flat_map(|name| fields.items(name));
-    let id = |(_, service): (String, Value)| {
-        let service = service.as_object()?;
-        intended_id(service).or_else(|| Fields::new(service.clone()).text("Service").ok()?)
-    };
-    let ids: Vec<_> = outer.into_iter().chain(inner.filter_map(id)).take(REFUSED_IDS_MAX).collect();
-    for id in ids {
-        call.agent.local.remember(&id).await;
-    }
-}
-
-async fn accept(call: &Call, object: &Map<String, Value>) -> Result<Option<Instance>> {
-    check_parameters(call)?;
-    if encode(object).len() > REGISTRATION_BYTES_MAX {
-        let text =
-            format!("the registration is larger than the limit of {} KiB", REGISTRATION_BYTES_MAX / 1024);
-        return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
-    }
-    call.agent.local.register(object, call.query.switch("replace-existing-checks")?).await
 }
 
 fn brief(check: &CheckState) -> (&str, CheckStatus) {
@@ -107,18 +52,8 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     let id = &call.path[0];
     let (service, id) = match agent.local.deregister(id).await? {
         Some(OwnInstance { service, id }) => (service, id),
-        None if agent.settings.like_consul => return Err(unknown_service(id)),
-        // The caller means its own instance, and not the one with the same ID on another machine.
-        None if agent.local.remembers(id).await? => {
-            return Err(Problem::not_found(format!("{}; {USE_FULL_NAME}", unknown_service(id))));
-        }
         None => {
-            let found = find_elsewhere(&call, id).await?;
-            // An ambiguous ID is refused. A retry must not remove the last instance that has it.
-            if found.len() > 1 && !found.iter().any(|one| is_full_name(one, id)) {
-                agent.local.remember(id).await;
-            }
-            let (service, id) = only(id, found)?;
+            let (service, id) = only(id, find_elsewhere(&call, id).await?)?;
             agent.services.deregister(&service, &id).await?;
             (service, id)
         }
@@ -127,37 +62,32 @@ pub(in crate::serve) async fn deregister(call: Call) -> Result<Response> {
     Ok(empty())
 }
 
-/// Up to five instances that `ID`, `ID@NODE`, `SERVICE/ID` or `SERVICE/ID@NODE` can mean. An ID can contain slashes too.
+/// Up to five instances that `ID@NODE`, `SERVICE/ID@NODE` or `SERVICE/ID` can mean. The last form is for instances without a node. A bare
+/// ID means the caller's own instance, and never the one with the same ID on another machine.
 async fn find_elsewhere(call: &Call, wanted: &str) -> Result<Vec<Instance>> {
-    let (service, id) = wanted.split_once('/').map_or((None, wanted), |(service, id)| (Some(service), id));
-    // With only some services, the agent could not see that an ID is ambiguous.
-    let has_all = call.agent.catalog.age(None).await.is_ok();
-    call.agent.catalog.age(service).await.map_err(|problem| {
-        match problem.is_forbidden() && service.is_none() {
-            true => Problem::not_found(format!(
-                "{}; for an instance of another agent, use SERVICE/ID",
-                unknown_service(id)
-            )),
-            false => problem,
-        }
-    })?;
-    let list = call.agent.catalog.list();
-    let matches = |one: &Instance, is_strict: bool| {
-        let node = split_id(&one.id).1;
-        let is_strict = is_strict && node != Some(&call.agent.local.node.name);
-        // The instance of a library has no node, so its service must do.
-        (has_all && is_called(one, wanted, is_strict))
-            || (service == Some(&one.service) && is_called(one, id, is_strict && node.is_some()))
-    };
-    let is_strict = call.agent.settings.requires_node_names;
-    let found: Vec<_> = list.instances().filter(|one| matches(one, is_strict)).take(5).cloned().collect();
-    match found[..] {
-        [] if list.instances().any(|one| matches(one, false)) => {
-            Err(Problem::not_found(format!("{}; {USE_FULL_NAME}", unknown_service(wanted))))
-        }
-        [] => Err(unknown_service(wanted)),
-        _ => Ok(found),
+    let unknown = || Problem::not_found(format!("{}; {USE_FULL_NAME}", unknown_service(wanted)));
+    if !wanted.contains(['@', '/']) {
+        return Err(unknown());
     }
+    // An ID can contain slashes too.
+    let (service, id) = wanted.split_once('/').map_or((None, wanted), |(service, id)| (Some(service), id));
+    // With only some services, the agent could not see that a name is ambiguous.
+    let has_all = call.agent.catalog.age(None).await.is_ok();
+    match call.agent.catalog.age(service).await {
+        Err(problem) if problem.is_forbidden() && service.is_none() => {
+            let text =
+                format!("{}; for an instance of another agent, use SERVICE/ID@NODE", unknown_service(id));
+            return Err(Problem::not_found(text));
+        }
+        age => age?,
+    };
+    let matches = |one: &&Instance| {
+        let is_of_library = split_id(&one.id).1.is_none() && one.id == id;
+        (has_all && is_called(one, wanted))
+            || (service == Some(&one.service) && (is_of_library || is_called(one, id)))
+    };
+    let found: Vec<_> = call.agent.catalog.list().instances().filter(matches).take(5).cloned().collect();
+    if found.is_empty() { Err(unknown()) } else { Ok(found) }
 }
 
 fn only(wanted: &str, found: Vec<Instance>) -> Result<(String, String)> {
@@ -173,19 +103,11 @@ fn only(wanted: &str, found: Vec<Instance>) -> Result<(String, String)> {
     }
 }
 
-/// Whether the name has the node of the instance, or its service if it has no node.
-fn is_full_name(instance: &Instance, name: &str) -> bool {
-    match split_id(&instance.id).1 {
-        Some(node) => split_id(name).1 == Some(node),
-        None => name.split_once('/') == Some((&instance.service, &instance.id)),
-    }
-}
-
-fn is_called(instance: &Instance, name: &str, needs_node: bool) -> bool {
+/// Whether the name is its `ID@NODE`.
+fn is_called(instance: &Instance, name: &str) -> bool {
     let (key, node) = split_id(&instance.id);
-    let is_id = |id: &str| id == key || id == instance::id(instance);
-    let has_node = |(id, given): (&str, &str)| node == Some(given) && is_id(id);
-    name.rsplit_once('@').is_some_and(has_node) || (!needs_node && is_id(name))
+    name.rsplit_once('@')
+        .is_some_and(|(id, given)| node == Some(given) && (id == key || id == instance::id(instance)))
 }
 
 /// The message is the same as Consul's, because clients match on it.

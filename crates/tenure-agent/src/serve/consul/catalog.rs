@@ -11,34 +11,29 @@ use super::{
 };
 use crate::serve::{
     copies::catalog::Scope,
-    http::{
-        access::Need,
-        call::{Call, Response, encode, json},
-    },
+    http::call::{Call, Response, encode, json},
     instance::{CheckedInstance, has_tag, is_passing},
     problem::{Problem, Result},
     servers,
 };
 
-/// Lists the services. Only callers who may list instances see tags, because those of Traefik can contain passwords.
+/// Lists the services with their tags. Those of Traefik can contain passwords.
 pub(in crate::serve) async fn services(call: Call) -> Result<Response> {
-    let has_tags = call.caller.sees(Need::ServiceLists)?;
-    let mut read = CatalogRead::without_details(&call, Scope::Members, &shape::LISTED)?;
-    read.cache_slot = Some(usize::from(has_tags));
+    let mut read = CatalogRead::new(&call, Scope::Members, &shape::LISTED)?;
+    read.cache_slot = Some(0);
     if !read.selection.accepts_all() {
         // A filter can select by any field.
         read.scope = Scope::Everything;
     }
     read.respond(move |snapshot, selection| {
         let mut tags = BTreeMap::<&str, BTreeSet<&String>>::new();
-        if snapshot.view.like_consul && selection.accepts_all() {
+        if selection.accepts_all() {
             // The response is cached, and the agent may not know the members yet.
             tags.entry(servers::SERVICE).or_default();
         }
         for instance in instances(snapshot, selection, &[]) {
             if selection.accepts_all() || selection.accepts(&snapshot.view.listed(instance)) {
-                let own = instance.record.tags.iter().filter(|_| has_tags);
-                tags.entry(&instance.service).or_default().extend(own);
+                tags.entry(&instance.service).or_default().extend(&instance.record.tags);
             }
         }
         encode(&tags)
@@ -64,7 +59,7 @@ pub(in crate::serve) async fn health(call: Call) -> Result<Response> {
     let tags = tags(&call);
     let mut read = CatalogRead::of_service(&call, &shape::ENTRY)?;
     if tags.is_empty() {
-        read.cache_slot = Some(2 * usize::from(only_passing) + usize::from(call.caller.may(Need::Find)));
+        read.cache_slot = Some(usize::from(only_passing));
     }
     read.respond(move |snapshot, selection| {
         let found = instances(snapshot, selection, &tags).filter(|one| !only_passing || is_passing(one));

@@ -40,7 +40,7 @@ const NO_REASON: &str =
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     check_datacenter(&call)?;
     let local = &call.agent.local;
-    let view = View::of_agent(&call)?;
+    let view = View::of_agent(&call);
     let selection = Selection::of(&call, &shape::CHECK)?;
     let own = with_maintenance(&call, local.instances(None).collect()).await?;
     let node = local.node.name.clone();
@@ -68,6 +68,7 @@ async fn with_maintenance(
         let maintenance =
             list.instance(&instance.service, &instance.id).and_then(|one| one.maintenance.clone());
         all.push(CheckedInstance {
+            is_unconfirmed: false,
             instance: Instance { maintenance, ..instance },
             states: states.into(),
             revisions: Default::default(),
@@ -105,7 +106,7 @@ fn health(
     if call.query.text("format").map_or(accepts_text, |format| format == "text") {
         return Ok(content("text/plain", text).with_status(code));
     }
-    let view = View::of_agent(call)?;
+    let view = View::of_agent(call);
     let entry = |one| {
         let status = aggregate(std::slice::from_ref(one)).1;
         let checks = view.all_checks(one).collect::<Vec<_>>();

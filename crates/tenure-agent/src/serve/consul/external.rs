@@ -1,7 +1,7 @@
 //! Consul's routes that write to the catalog. They register nodes and services that have no agent; see `serve/external.rs`.
 
 use super::{
-    agent::{REGISTRATION_BYTES_MAX, remember},
+    agent::REGISTRATION_BYTES_MAX,
     query::{check_datacenter, check_parameters},
 };
 use crate::serve::{
@@ -12,18 +12,11 @@ use crate::serve::{
 };
 
 pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
-    let object = call.object(REGISTRATION_BYTES_MAX).await?;
-    let register = async {
-        // py-consul sends `node-meta` as a parameter, which Consul ignores.
-        check_datacenter(&call)?;
-        let registration = Registration::read(Fields::new(object.clone()), &call.agent.settings.datacenter)?;
-        external::register(&call.agent, &registration).await
-    };
-    let result = register.await;
-    if result.is_err() {
-        remember(&call, object).await;
-    }
-    result.map(|()| json(&true))
+    // py-consul sends `node-meta` as a parameter, which Consul ignores.
+    check_datacenter(&call)?;
+    let fields = Fields::new(call.object(REGISTRATION_BYTES_MAX).await?);
+    external::register(&call.agent, &Registration::read(fields, &call.agent.settings.datacenter)?).await?;
+    Ok(json(&true))
 }
 
 pub(in crate::serve) async fn deregister(mut call: Call) -> Result<Response> {

@@ -23,27 +23,23 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(in crate::serve) async fn itself(call: Call) -> Result<Response> {
     let settings = &call.agent.settings;
     let node = &call.agent.local.node;
-    let (id, version) =
-        if settings.like_consul { (&*node.identity.id, CONSUL_VERSION) } else { ("", VERSION) };
+    let id = &*node.identity.id;
     // `consul lock` reads this route with the token for keys, so that must not get 403.
-    let shows_meta = call.caller.may(Need::Find) || call.caller.may(Need::Kv);
-    let has_meta = node.meta.is_empty() || shows_meta || call.caller.sees(Need::Find)?;
-    let mut body = json!({
-        "Config": {
-            "Datacenter": settings.datacenter, "NodeName": node.name, "NodeID": id, "Revision": "", "Server": false, "Version": version,
-        },
-        "DebugConfig": {},
-        "Member": gossip(&node.name, node.address.get(), MemberStatus::Alive, tags(settings, id, VERSION)),
-        "Meta": if has_meta { json!(node.meta) } else { json!({}) },
-        "Stats": {"build": {"version": version}},
-    });
-    if settings.like_consul {
-        body["Config"]["PrimaryDatacenter"] = json!(settings.datacenter);
-        body["DebugConfig"] = debug_config(&call.agent);
-        body["Stats"]["consul"] = json!({"acl": "disabled", "server": "false"});
-        body["Stats"]["tenure"] = json!({"version": VERSION});
+    if !node.meta.is_empty() && !call.caller.may(Need::Kv) {
+        call.caller.require(Need::Find)?;
     }
-    Ok(json(&body))
+    Ok(json(&json!({
+        "Config": {
+            "Datacenter": settings.datacenter, "PrimaryDatacenter": settings.datacenter, "NodeName": node.name, "NodeID": id,
+            "Revision": "", "Server": false, "Version": CONSUL_VERSION,
+        },
+        "DebugConfig": debug_config(&call.agent),
+        "Member": gossip(&node.name, node.address.get(), MemberStatus::Alive, tags(settings, id, VERSION)),
+        "Meta": node.meta,
+        "Stats": {
+            "build": {"version": CONSUL_VERSION}, "consul": {"acl": "disabled", "server": "false"}, "tenure": {"version": VERSION},
+        },
+    })))
 }
 
 /// The part of Consul's configuration that Nomad and other clients read. The port -1 means disabled.
@@ -73,14 +69,10 @@ pub(super) fn describe(
 }
 
 fn tags(settings: &Settings, id: &str, version: &str) -> Value {
-    let mut tags =
-        json!({"role": "node", "dc": settings.datacenter, "build": version, "segment": "", "vsn": "2"});
-    if settings.like_consul {
-        tags["id"] = json!(id);
-        tags["build"] = json!(format!("{CONSUL_VERSION}:"));
-        tags["tenure"] = json!(version);
-    }
-    tags
+    json!({
+        "role": "node", "dc": settings.datacenter, "build": format!("{CONSUL_VERSION}:"), "segment": "", "vsn": "2", "id": id,
+        "tenure": version,
+    })
 }
 
 /// There is no gossip, but some clients require its fields.

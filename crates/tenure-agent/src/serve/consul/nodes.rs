@@ -77,7 +77,7 @@ pub(in crate::serve) async fn members(call: Call) -> Result<Response> {
         return Err(Problem::invalid("parameter wan: is not supported; there is only one datacenter"));
     }
     let settings = call.agent.settings.clone();
-    let read = CatalogRead::without_details(&call, Scope::Members, &shape::MEMBER)?;
+    let read = CatalogRead::new(&call, Scope::Members, &shape::MEMBER)?;
     respond(read, move |snapshot, selection| {
         let members = snapshot
             .all_nodes()
@@ -108,6 +108,5 @@ async fn respond(
     render: impl FnOnce(&Snapshot, &Selection) -> Value + Send + 'static,
 ) -> Result<Response> {
     read.needs_nodes = true;
-    read.lists_nodes = true;
     read.respond(|snapshot, selection| encode(&render(snapshot, selection))).await
 }

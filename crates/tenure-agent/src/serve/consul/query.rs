@@ -116,14 +116,18 @@ impl Read {
         self.seen.filter(|seen| *seen > 0).map(|seen| seen.try_into().unwrap_or(i64::MAX))
     }
 
-    /// Returns `None` if the time is over first.
+    /// Returns `None` if the time is over first, or the agent stops.
     pub(super) async fn until<T>(
         &self,
         agent: &Context,
         event: impl Future<Output = T>,
     ) -> Result<Option<T>> {
         let _waiting = agent.start_waiting()?;
-        Ok(timeout_at(self.deadline, event).await.ok())
+        tokio::select! {
+            biased;
+            event = timeout_at(self.deadline, event) => Ok(event.ok()),
+            () = agent.until_stopping() => Ok(None),
+        }
     }
 
     /// Waits for a change in the cluster, and returns whether there was one.
@@ -162,9 +166,9 @@ impl Read {
     }
 }
 
-/// Without `--like-consul`, the parameter is ignored. Zero means that it is not set.
-fn max_stale(Call { query, agent, .. }: &Call) -> Result<Option<Duration>> {
-    let text = query.text("max_stale").filter(|text| agent.settings.like_consul && *text != "0");
+/// Zero means that it is not set.
+fn max_stale(Call { query, .. }: &Call) -> Result<Option<Duration>> {
+    let text = query.text("max_stale").filter(|text| *text != "0");
     let max = text.map(|text| tenure_text::duration(text, None)).transpose();
     match max.map_err(|why| invalid_parameter("max_stale", why))?.filter(|max| !max.is_zero()) {
         Some(_) if query.mark("consistent") => {
@@ -193,7 +197,9 @@ pub(super) fn check_datacenter(Call { query, agent, .. }: &Call) -> Result<()> {
         return Err(invalid_parameter(name, "is not supported; select instances with `tag` and `passing`"));
     }
     let datacenter = &*agent.settings.datacenter;
-    for (name, only) in [("dc", datacenter), ("ns", "default"), ("partition", "default")] {
+    for (name, only) in
+        [("dc", datacenter), ("datacenter", datacenter), ("ns", "default"), ("partition", "default")]
+    {
         if query.all(name).any(|value| !value.eq_ignore_ascii_case(only)) {
             return Err(invalid_parameter(name, format!("only {only} exists")));
         }

@@ -4,11 +4,10 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
-use tokio::time::timeout;
 
 use super::{
     filter::shape::Shape,
-    query::{Read, with_index},
+    query::{Read, retryable, with_index},
     selection::Selection,
     snapshot::Snapshot,
 };
@@ -16,18 +15,12 @@ use crate::{
     serve::{
         context::Context,
         copies::catalog::{CachedResponse, List, Scope},
-        http::{
-            access::Need,
-            call::{Call, Response, encoded},
-        },
+        http::call::{Call, Response, encoded},
         problem::{Problem, Result},
         servers,
     },
     services::check_name,
 };
-
-/// How long a consistent read waits for the cluster if the copy may answer instead.
-const OPTIONAL_READ_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct CatalogRead<'a> {
     call: &'a Call,
@@ -38,33 +31,16 @@ pub(super) struct CatalogRead<'a> {
     pub(super) scope: Scope,
     /// Whether the agent must join the list of nodes first.
     pub(super) needs_nodes: bool,
-    /// Whether it is one of the routes that list nodes.
-    pub(super) lists_nodes: bool,
     /// Which of the scope's cached responses the request gets, if it has no selection.
     pub(super) cache_slot: Option<usize>,
 }
 
 impl<'a> CatalogRead<'a> {
-    /// For responses that can have metadata or the output of checks.
     pub(super) fn new(call: &'a Call, scope: Scope, row: &'static Shape) -> Result<Self> {
-        call.caller.sees(Need::Find)?;
-        CatalogRead::without_details(call, scope, row)
-    }
-
-    pub(super) fn without_details(call: &'a Call, scope: Scope, row: &'static Shape) -> Result<Self> {
         let read = Read::with_selection(call)?;
         let selection = Selection::of(call, row)?;
         let needs_nodes = selection.reads_node_meta();
-        Ok(CatalogRead {
-            call,
-            read,
-            service: None,
-            selection,
-            scope,
-            needs_nodes,
-            lists_nodes: false,
-            cache_slot: None,
-        })
+        Ok(CatalogRead { call, read, service: None, selection, scope, needs_nodes, cache_slot: None })
     }
 
     /// For the service in the path.
@@ -79,14 +55,13 @@ impl<'a> CatalogRead<'a> {
         render: impl FnOnce(&Snapshot, &Selection) -> Bytes + Send + 'static,
     ) -> Result<Response> {
         let age = self.wait().await?;
-        let CatalogRead { call, read, service, selection, scope, lists_nodes, cache_slot, .. } = self;
+        let CatalogRead { call, read, service, selection, scope, cache_slot, .. } = self;
         let agent = &call.agent;
         // The data can be newer than this index, but never older. So the client misses no change.
         let index = read.index(agent, &scope);
         let respond = |body, age| with_index(encoded(body), index, age);
-        if read.is_consistent
-            && let Some(list) = Box::pin(read_consistently(call, service, lists_nodes)).await?
-        {
+        if read.is_consistent {
+            let list = Box::pin(read_cluster(agent, service)).await.map_err(retryable)?;
             let body = selection.render(agent, || Snapshot::new(call, &list, service), render).await?;
             return Ok(respond(body, Duration::ZERO));
         }
@@ -120,36 +95,20 @@ impl<'a> CatalogRead<'a> {
             agent.nodes.require_records()?;
         }
         self.read.until_newer(agent, &self.scope, self.service).await?;
-        agent.catalog.age(self.service).await
+        agent.catalog.ask(self.service).await
     }
 }
 
 async fn join(agent: &Context) -> Result<()> {
-    // During an outage, the last copy still serves.
-    let has_nodes = !agent.nodes.members().is_empty();
-    if has_nodes && agent.leader_poll.failure().is_some() {
+    // The last copy still serves during an outage, and while the agent waits for its name.
+    let has_nodes = || !agent.nodes.members().is_empty();
+    if !agent.settings.is_node() || has_nodes() && agent.leader_poll.failure().is_some() {
         return Ok(());
     }
-    agent.nodes.join().await.or_else(|problem| if problem.is_store_full() { Ok(()) } else { Err(problem) })
-}
-
-/// `None` if the copy answers instead. Without `--like-consul`, callers without a token and readers of nodes rely on that during an
-/// outage. The saved copy never answers.
-async fn read_consistently(call: &Call, service: Option<&str>, lists_nodes: bool) -> Result<Option<List>> {
-    let agent = &call.agent;
-    let is_lenient = !agent.settings.like_consul && agent.catalog.has_read(service);
-    // Callers without a token must not cause large reads.
-    if !call.caller.may(Need::ServiceLists) {
-        let no_leader = || Problem::unavailable("No cluster leader; the agent's log says why");
-        return (is_lenient || !agent.is_cut_off()).then_some(None).ok_or_else(no_leader);
+    match agent.nodes.join().await {
+        Err(problem) if problem.is_store_full() || problem.is_unavailable() && has_nodes() => Ok(()),
+        joined => joined,
     }
-    if !(is_lenient && lists_nodes) {
-        return read_cluster(agent, service).await.map(Some);
-    }
-    if agent.is_cut_off() {
-        return Ok(None);
-    }
-    Ok(timeout(OPTIONAL_READ_WAIT, read_cluster(agent, service)).await.ok().and_then(Result::ok))
 }
 
 async fn read_cluster(agent: &Context, service: Option<&str>) -> Result<List> {

@@ -27,7 +27,7 @@ struct Hashed<'a> {
 
 pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
     check_datacenter(&call)?;
-    let view = View::of_agent(&call)?;
+    let view = View::of_agent(&call);
     let own = || Vec::from_iter(call.agent.local.instances(None).map(|(instance, _)| instance));
     let body = Selection::of(&call, &shape::SERVICE)?.render(&call.agent, own, move |own, selection| {
         let services = own.iter().map(|one| view.service(one)).filter(|service| selection.accepts(service));
@@ -37,7 +37,7 @@ pub(in crate::serve) async fn list(call: Call) -> Result<Response> {
 }
 
 pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
-    let view = View::of_agent(&call)?;
+    let view = View::of_agent(&call);
     let read = Read::of(&call)?;
     let agent = &call.agent;
     let id = &call.path[0];

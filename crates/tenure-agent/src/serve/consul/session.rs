@@ -5,16 +5,18 @@ use std::{ops::RangeInclusive, time::Duration};
 use serde_json::{Value, json};
 
 use super::{
+    external_sessions,
     kv::with_revision,
     query::{Read, check_parameters, check_tenancy, retryable},
     view,
 };
 use crate::{
     serve::{
-        consul_store::{Behavior, Listed, ServiceCheck, Session, SessionId, Terms},
+        consul_store::{Behavior, Listed, ServiceCheck, Session, SessionId, Terms, keys},
         context::Context,
         fields::Fields,
         http::call::{Call, Response, json},
+        instance::CheckedInstance,
         nodes::Node,
         problem::{Problem, Result},
     },
@@ -40,23 +42,32 @@ pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
     }
     agent.nodes.join().await.map_err(retryable)?;
     let no_node = || Problem::refused("Missing node registration");
-    let node = agent.nodes.find(&terms.node).ok_or_else(no_node)?;
     let service_checks = terms.service_checks.iter().flatten().map(|check| &check.id);
-    let ids: Vec<_> = terms.node_checks.iter().chain(service_checks).collect();
-    let checked: Vec<_> = ids.iter().copied().filter(|id| *id != AGENT_CHECK).collect();
-    for id in &checked {
-        match status(agent, &node, id).await.map_err(retryable)? {
-            None => return Err(Problem::refused(format!("Missing check '{id}' registration"))),
-            Some(CheckStatus::Critical) => {
-                return Err(Problem::refused(format!("Check '{id}' is in critical state")));
-            }
-            Some(_) => {}
+    let ids: Vec<_> = terms.node_checks.iter().chain(service_checks).cloned().collect();
+    let watched = if let Some(node) = agent.nodes.find(&terms.node) {
+        // Only the agent of the node runs its checks, so each check depends on it.
+        terms.node_lease = Some(node.lease).filter(|_| !ids.is_empty());
+        let ids: Vec<_> = ids.into_iter().filter(|id| id != AGENT_CHECK).collect();
+        for id in &ids {
+            require_healthy(id, status(agent, &node, id).await.map_err(retryable)?)?;
         }
-    }
-    // Only the agent of the node runs its checks, so each check depends on it.
-    let terms = Terms { node_lease: Some(node.lease).filter(|_| !ids.is_empty()), ..terms.clone() };
-    let id = agent.consul_store.create_session(&terms, lifespan, &checked).await.map_err(retryable)?;
+        (!ids.is_empty()).then(|| (keys::checked_sessions(&terms.node), ids))
+    } else {
+        let checks = external_sessions::read_checks(agent, &terms.node).await.map_err(retryable)?;
+        let checks = checks.ok_or_else(no_node)?;
+        ids.iter().try_for_each(|id| require_healthy(id, checks.get(id).copied()))?;
+        Some((keys::external_sessions(&terms.node), ids))
+    };
+    let id = agent.consul_store.create_session(&terms, lifespan, watched).await.map_err(retryable)?;
     Ok(json(&json!({"ID": id.ok_or_else(no_node)?})))
+}
+
+fn require_healthy(id: &str, status: Option<CheckStatus>) -> Result<()> {
+    match status {
+        None => Err(Problem::refused(format!("Missing check '{id}' registration"))),
+        Some(CheckStatus::Critical) => Err(Problem::refused(format!("Check '{id}' is in critical state"))),
+        Some(_) => Ok(()),
+    }
 }
 
 /// The status of a check of a node, or of one of its instances.
@@ -69,11 +80,12 @@ async fn status(agent: &Context, node: &Node, id: &str) -> Result<Option<CheckSt
     }
     agent.catalog.age(None).await?;
     let list = agent.catalog.list();
-    let instances = list.checked_instances().filter(|instance| view::node(instance) == node.name);
-    Ok(instances
-        .flat_map(|instance| instance.checks())
-        .find(|check| check.id == id)
-        .map(|check| check.status))
+    let mut instances = list.checked_instances().filter(|instance| view::node(instance) == node.name);
+    let status = |instance: &CheckedInstance| {
+        let check = instance.checks().find(|check| check.id == id)?;
+        Some(if instance.is_unconfirmed { CheckStatus::Critical } else { check.status })
+    };
+    Ok(instances.find_map(status))
 }
 
 fn terms(mut fields: Fields) -> Result<Terms> {

@@ -28,7 +28,7 @@ pub(in crate::serve) async fn run(agent: Arc<Context>) {
     tokio::join!(repeat(&agent, sweep), repeat(&agent, watch_checks));
 }
 
-async fn repeat<'a, F: Future<Output = Result<Infallible>>>(
+pub(super) async fn repeat<'a, F: Future<Output = Result<Infallible>>>(
     agent: &'a Context,
     work: impl Fn(&'a Context) -> F,
 ) {
@@ -52,12 +52,7 @@ async fn watch_checks(agent: &Context) -> Result<Infallible> {
         let mut failed = BTreeMap::<_, Vec<_>>::new();
         for session in &sessions.value {
             let ids: Vec<String> = serde_json::from_slice(&session.value).unwrap_or_default();
-            let reason = ids.iter().find_map(|id| match agent.local.status(id) {
-                None => Some(format!("its check {id:.ID_CHARS_MAX$} was removed")),
-                Some(CheckStatus::Critical) => Some(format!("its check {id:.ID_CHARS_MAX$} is critical")),
-                Some(_) => None,
-            });
-            if let Some(reason) = reason {
+            if let Some(reason) = reason(&ids, |id| agent.local.status(id)) {
                 failed.entry(reason).or_default().push(LeaseId(session.lease));
             }
         }
@@ -106,7 +101,16 @@ async fn sweep(agent: &Context) -> Result<Infallible> {
     }
 }
 
-async fn end(agent: &Context, leases: &[LeaseId], reason: &str) -> Result<()> {
+/// Why a session with these checks must end, if it must.
+pub(super) fn reason(ids: &[String], status: impl Fn(&str) -> Option<CheckStatus>) -> Option<String> {
+    ids.iter().find_map(|id| match status(id) {
+        None => Some(format!("its check {id:.ID_CHARS_MAX$} was removed")),
+        Some(CheckStatus::Critical) => Some(format!("its check {id:.ID_CHARS_MAX$} is critical")),
+        Some(_) => None,
+    })
+}
+
+pub(super) async fn end(agent: &Context, leases: &[LeaseId], reason: &str) -> Result<()> {
     for some in leases.chunks(LEASES_PER_REQUEST_MAX) {
         agent.client.with_write_ids().revoke_all(some, reason).await?;
     }

@@ -39,7 +39,7 @@ impl Snapshot {
         if service.is_none_or(|name| name.eq_ignore_ascii_case(servers::SERVICE)) {
             instances.extend(call.agent.servers.instances());
         }
-        if view.like_consul && service.is_some() {
+        if service.is_some() {
             instances
                 .sort_by_cached_key(|one| (view::node(one).to_lowercase(), instance::id(one).to_lowercase()));
         }
@@ -105,8 +105,7 @@ impl<'a> CatalogNode<'a> {
     pub(super) fn lease_check(&self) -> Option<Check<'a>> {
         // With `--critical-after`, the leases of its instances run out before that of the node.
         let mut leased = self.instances.iter().filter(|one| one.service != servers::SERVICE).peekable();
-        let is_late =
-            self.view.like_consul && leased.peek().is_some() && leased.all(|one| one.state == State::Late);
+        let is_late = leased.peek().is_some() && leased.all(|one| one.state == State::Late);
         match self.status() {
             MemberStatus::External => None,
             status => Some(self.view.lease_check(

@@ -15,7 +15,6 @@ use crate::{
         instance::CheckedInstance,
         local::split_id,
         member::{self, Member, Members},
-        problem::Result,
     },
     services::{Instance, Revisions, State},
 };
@@ -23,9 +22,8 @@ use crate::{
 /// How a response shows its rows.
 pub(super) struct View {
     datacenter: String,
-    /// Metadata and the output of checks can contain secrets.
+    /// Metadata can contain secrets. A caller without the token for it must not find them with a filter of services either.
     has_details: bool,
-    pub(super) like_consul: bool,
     has_indexes: bool,
     members: Members,
 }
@@ -52,16 +50,14 @@ impl View {
         View {
             datacenter: settings.datacenter.clone(),
             has_details: call.caller.may(Need::Find),
-            like_consul: settings.like_consul,
-            has_indexes: settings.like_consul,
+            has_indexes: true,
             members: call.agent.nodes.members(),
         }
     }
 
     /// For `/v1/agent/`, whose answers do not depend on the cluster.
-    pub(super) fn of_agent(call: &Call) -> Result<View> {
-        let has_details = call.caller.sees(Need::Find)?;
-        Ok(View { has_details, has_indexes: false, members: Members::default(), ..View::of_catalog(call) })
+    pub(super) fn of_agent(call: &Call) -> View {
+        View { has_indexes: false, members: Members::default(), ..View::of_catalog(call) }
     }
 
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
@@ -76,13 +72,15 @@ impl View {
         let name = node(instance);
         let member = self.member(name);
         let revisions = member.map_or(instance.revisions, revisions);
-        let checks = [self.lease_check(name, instance.state != State::Late, revisions)]
-            .into_iter()
-            .filter(|_| !is_external(member))
-            // A check of the registration can have this ID. It is critical too while the instance is late.
-            .filter(|lease| instance.states.iter().all(|own| *own.id != *lease.id))
-            .chain(self.all_checks(instance))
-            .collect();
+        let checks = [self
+            .lease_check(name, instance.state != State::Late, revisions)
+            .unconfirmed_if(instance.is_unconfirmed)]
+        .into_iter()
+        .filter(|_| !is_external(member))
+        // A check of the registration can have this ID. It is critical too while the instance is late.
+        .filter(|lease| instance.states.iter().all(|own| *own.id != *lease.id))
+        .chain(self.all_checks(instance))
+        .collect();
         let node = Node::of_instance(self, instance, member);
         Entry { service: self.service_at(instance, node.address), node, checks }
     }
@@ -90,14 +88,14 @@ impl View {
     fn indexes(&self, revisions: Revisions) -> Option<Indexes> {
         self.has_indexes.then_some(Indexes { create_index: revisions.create, modify_index: revisions.modify })
     }
+}
 
-    /// The tagged addresses that an agent of Consul derives from an IP address.
-    fn address_tags(&self, address: &str) -> &'static [&'static str] {
-        match address.parse() {
-            Ok(IpAddr::V4(_)) if self.like_consul => &["lan_ipv4", "wan_ipv4"],
-            Ok(IpAddr::V6(_)) if self.like_consul => &["lan_ipv6", "wan_ipv6"],
-            _ => &[],
-        }
+/// The tagged addresses that an agent of Consul derives from an IP address.
+fn address_tags(address: &str) -> &'static [&'static str] {
+    match address.parse() {
+        Ok(IpAddr::V4(_)) => &["lan_ipv4", "wan_ipv4"],
+        Ok(IpAddr::V6(_)) => &["lan_ipv6", "wan_ipv6"],
+        _ => &[],
     }
 }
 

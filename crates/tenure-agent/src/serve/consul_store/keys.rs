@@ -14,6 +14,7 @@ pub const CONSUL_PREFIX: &str = "/consul/";
 pub(super) const VALUES: &str = "/consul/kv/";
 pub(super) const DELAYS: &str = "/consul/lock-delays/";
 pub(in crate::serve) const SESSIONS: &str = "/consul/sessions/";
+pub(in crate::serve) const EXTERNAL_SESSIONS: &str = "/consul/external-sessions/";
 
 /// The suffix for the flags and the lock index, unless both are 0.
 pub(super) const META: &str = "\0meta";
@@ -50,4 +51,14 @@ pub(super) fn delay(key: &str) -> Bytes {
 /// The prefix of the sessions that depend on checks of this node.
 pub(in crate::serve) fn checked_sessions(node: &str) -> String {
     format!("/consul/checked-sessions/{}/", node.to_lowercase())
+}
+
+/// The prefix of all sessions of this external node.
+pub(in crate::serve) fn external_sessions(node: &str) -> String {
+    format!("{EXTERNAL_SESSIONS}{}/", node.to_lowercase())
+}
+
+pub(in crate::serve) fn node_of_external_session(key: &[u8]) -> &str {
+    let rest = str::from_utf8(key).ok().and_then(|key| key.strip_prefix(EXTERNAL_SESSIONS));
+    rest.and_then(|rest| rest.split('/').next()).unwrap_or_default()
 }

@@ -77,13 +77,13 @@ pub(in crate::serve) struct Listed {
 }
 
 impl Store {
-    /// The session ends if it is not renewed within `lifespan`. The agent of its node watches the `checks`. Returns `None` if the
-    /// session needs its node, and that has left.
+    /// The session ends if it is not renewed within `lifespan`. `watched` has its checks, and the prefix at which an agent looks for them.
+    /// Returns `None` if the session needs its node, and that has left.
     pub(in crate::serve) async fn create_session(
         &self,
         terms: &Terms,
         lifespan: Option<Duration>,
-        checks: &[&String],
+        watched: Option<(String, Vec<String>)>,
     ) -> Result<Option<SessionId>> {
         // A child with a TTL would expire at the deadline that its parent had at its last renewal.
         let parent = terms.node_lease.filter(|_| lifespan.is_none());
@@ -117,10 +117,9 @@ impl Store {
         if let Some(node_lease) = terms.node_lease {
             txn = txn.when(Compare::lease(keys::node(&terms.node)).equal(node_lease));
         }
-        if !checks.is_empty() {
-            let checked = serde_json::to_vec(checks).expect("they are texts");
-            txn = txn
-                .then(Put::new(format!("{}{id}", keys::checked_sessions(&terms.node)), checked).lease(lease));
+        if let Some((prefix, checks)) = watched {
+            let checks = serde_json::to_vec(&checks).expect("they are texts");
+            txn = txn.then(Put::new(format!("{prefix}{id}"), checks).lease(lease));
         }
         let written = self.client.txn(txn).await.map(|response| response.succeeded);
         if matches!(written, Ok(true)) {

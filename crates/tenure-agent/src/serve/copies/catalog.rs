@@ -16,14 +16,14 @@ use std::{
 };
 
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 
+use self::{list::FIRST_PROBE_MAX, reload::Reload};
 pub(in crate::serve) use self::{
-    list::{List, ServiceQueue},
-    reload::Reload,
+    list::{Cause, List, ProbeResult, RECOVERY_MAX, ServiceQueue},
     response::CachedResponse,
 };
 pub(in crate::serve) use super::index::Scope;
@@ -64,6 +64,9 @@ pub(in crate::serve) struct Catalog {
     saved: Mutex<Coverage>,
     /// When the agent stopped waiting for its first read. From then on, it answers with what it has.
     started_at: watch::Sender<Option<Instant>>,
+    /// Wakes `missing_instances.rs` before its next tick.
+    pub(in crate::serve) missing_changed: Notify,
+    pub(in crate::serve) probed: Notify,
 }
 
 /// The services that a list has, and when the cluster last confirmed them. `None` stands for all services.
@@ -92,6 +95,8 @@ impl Catalog {
             singles: Mutex::default(),
             saved: Mutex::default(),
             started_at: watch::Sender::new(None),
+            missing_changed: Notify::new(),
+            probed: Notify::new(),
         }
     }
 
@@ -119,6 +124,26 @@ impl Catalog {
             }
         });
         Ok(confirmed_at.await?.elapsed())
+    }
+
+    /// Like [`Catalog::age`], for a caller who needs the instances of the service. If they have lost the cluster, this starts their probes,
+    /// and waits briefly for a result.
+    pub(in crate::serve) async fn ask(self: &Arc<Self>, service: Option<&str>) -> Result<Duration> {
+        let age = self.age(service).await?;
+        if let Some(name) = service.filter(|name| self.list().ask(name)) {
+            self.missing_changed.notify_one();
+            let probed = async {
+                loop {
+                    let probed = self.probed.notified();
+                    if !self.list().ask(name) {
+                        return;
+                    }
+                    probed.await;
+                }
+            };
+            let _ = Box::pin(timeout(FIRST_PROBE_MAX, probed)).await;
+        }
+        Ok(age)
     }
 
     /// When the cluster last confirmed the copy to this process. It waits if the first copy is being read.
@@ -381,6 +406,9 @@ impl Catalog {
                 let mut list = self.list();
                 list.update(batch, history.explain(&follower), &self.local);
                 list.trim_preview(service, &next_batch);
+                if list.has_missing() {
+                    self.missing_changed.notify_one();
+                }
             }
         };
         let problem = tokio::select! {
@@ -395,7 +423,9 @@ impl Catalog {
     async fn receive(&self, follower: &mut Follower) -> Vec<Change> {
         let changes = follower.changes().await;
         let reload = follower.causes().reloaded_after.and_then(|revision| Reload::of(&changes, revision));
-        self.list().add_to_preview(&changes, reload);
+        let mut list = self.list();
+        reload.into_iter().for_each(|reload| list.recovery.note_reload(reload));
+        list.add_to_preview(&changes);
         changes
     }
 

@@ -20,11 +20,12 @@ const SHARED_MIN: u64 = 10_000_000_000_000;
 /// later change could raise it to exactly an index that another agent has given, and a client with that index would miss the change.
 const NODES_OFFSET: u64 = 100_000_000_000;
 
-/// Clients in JavaScript cannot read higher numbers.
-const INDEX_MAX: u64 = 1 << 53;
+/// Lua prints 14 digits. Its clients send a higher index back with an exponent, and without its last digits.
+const INDEX_MAX: u64 = 100_000_000_000_000;
 
-/// A restore sets the revision to the Unix time in microseconds. Counting from June 2025 keeps indexes below [`INDEX_MAX`] until 2070.
-const RESTORED_REVISION_MIN: u64 = 1_750_000_000_000_000;
+/// A restore sets the revision to the Unix time in microseconds. Only its last digits count, which keeps indexes below [`INDEX_MAX`].
+/// So a second restore can lower them.
+const POSITION_MODULUS: u64 = 10_000_000_000_000;
 
 /// How far the revisions of another agent can be above this one's floor, and how far its dates can be from this one's clock.
 const LEAD_REVISIONS_MAX: u64 = 100_000;
@@ -144,7 +145,7 @@ impl Indexes {
         let sum = index.saturating_sub(SHARED_MIN) / 2;
         // All sources but one have revisions.
         let revisions =
-            (SOURCE_COUNT as u64 - 1) * (self.revision_floor % RESTORED_REVISION_MIN + LEAD_REVISIONS_MAX);
+            (SOURCE_COUNT as u64 - 1) * (self.revision_floor % POSITION_MODULUS + LEAD_REVISIONS_MAX);
         [0, NODES_OFFSET].into_iter().filter_map(|offset| sum.checked_sub(offset)).any(|sum| {
             sum <= revisions + self.term(&self.everything, Source::Lateness)
                 || sum.abs_diff(unix_ms()) <= revisions + LEAD_MS_MAX
@@ -195,7 +196,7 @@ impl Indexes {
             return 0;
         }
         let floor = if source == Source::Lateness { self.lateness_floor } else { self.revision_floor };
-        entry.positions[source as usize].max(floor) % RESTORED_REVISION_MIN
+        entry.positions[source as usize].max(floor) % POSITION_MODULUS
     }
 
     /// Gives a scope a local index. Any later position gives it a shared one again, unless it had several local changes.
@@ -285,9 +286,9 @@ mod tests {
     }
 
     #[test]
-    fn indexes_grow_across_restores_and_stay_readable() {
+    fn indexes_grow_at_a_restore_and_have_at_most_14_digits() {
         let mut indexes = Indexes::new();
-        let [in_2026, in_2070] = [1_770_000_000_000_000, 3_160_000_000_000_000];
+        let [in_2026, in_2070] = [1_772_000_000_000_000, 3_169_999_999_999_999];
         for revision in [1_000_000_000_000, in_2026, in_2070] {
             for source in KEYS {
                 change(&mut indexes, source, revision);

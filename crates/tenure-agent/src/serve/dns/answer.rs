@@ -44,23 +44,15 @@ const OPTIONAL_WAIT_MAX: Duration = Duration::from_millis(750);
 
 /// `None` if the bytes are no query.
 pub(super) async fn answer(zone: &Zone, bytes: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
-    let request = Request::read(&bytes, transport, zone.style().is_consul())?;
+    let request = Request::read(&bytes, transport)?;
     let mut response = Response::to(&request);
     let code = match accept(&request, zone) {
         Err(code) => code,
         Ok((query, domain)) => {
             let kind = query.query_type;
             let count_max = request.record_count_max();
-            let answer_count_max = request.answer_count_max();
-            let mut search = Search {
-                zone,
-                kind,
-                count_max,
-                answer_count_max,
-                domain,
-                aliases: Vec::new(),
-                response: &mut response,
-            };
+            let mut search =
+                Search { zone, kind, count_max, domain, aliases: Vec::new(), response: &mut response };
             let code = search.run(&query.name).await;
             if code == ResponseCode::ServFail {
                 response.answers.clear();
@@ -98,7 +90,6 @@ struct Search<'a> {
     zone: &'a Zone,
     kind: RecordType,
     count_max: usize,
-    answer_count_max: usize,
     /// That of the current name.
     domain: Domain,
     /// The names to which aliases have led. The last one is the current name.
@@ -154,12 +145,11 @@ impl Search<'_> {
     async fn apex(&mut self) -> Vec<RData> {
         let server = self.zone.server_name(self.domain);
         match self.kind {
-            RecordType::SOA if self.zone.style().is_consul() => {
+            RecordType::SOA => {
                 self.add_additionals(&[&server]).await;
                 self.response.authorities.push(Record { owner: self.owner(), data: RData::NS(NS(server)) });
                 vec![soa(self.domain)]
             }
-            RecordType::SOA => vec![soa(self.domain)],
             RecordType::NS => {
                 self.add_additionals(&[&server]).await;
                 vec![RData::NS(NS(server))]
@@ -217,7 +207,7 @@ impl Search<'_> {
         if self.kind == ANY && addresses.is_empty() {
             return Content::Data(self.services(targets).await);
         }
-        Content::Data(addresses.into_iter().take(self.answer_count_max).map(RData::from).collect())
+        Content::Data(addresses.into_iter().take(self.count_max).map(RData::from).collect())
     }
 
     /// The SRV records. The addresses of their targets become additional records.
@@ -227,7 +217,7 @@ impl Search<'_> {
         let mut hosts = Vec::new();
         let mut nodes = HashMap::new();
         let style = self.zone.style();
-        for endpoint in sample(&targets.endpoints, self.answer_count_max) {
+        for endpoint in sample(&targets.endpoints, self.count_max) {
             let Endpoint { host, port, weight, node, has_node_name } = endpoint;
             let node = node.as_deref().map(|node| &node.record);
             let node_name = node.and_then(|node| style.full_name(self.domain, &node.name, "node"));

@@ -1,4 +1,4 @@
-//! Finds the node or the service that has an IP address, for PTR queries. Only an agent with `--like-consul` answers them.
+//! Finds the node or the service that has an IP address, for PTR queries.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 

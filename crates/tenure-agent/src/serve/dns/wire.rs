@@ -12,7 +12,7 @@ use hickory_proto::{
 /// Every client accepts this much over UDP.
 const UDP_BYTES_MIN: u16 = 512;
 
-/// The largest answer over UDP, unless the agent answers like Consul. HAProxy takes this much.
+/// The size of a query over UDP that the agent announces with EDNS.
 const UDP_BYTES_MAX: u16 = 8192;
 
 /// A message can have 64 KiB. A resolver needs room for its own records, such as cookies. BIND would otherwise return no records at all.
@@ -20,9 +20,6 @@ const TCP_BYTES_MAX: u16 = 63 << 10;
 
 /// The size of the shortest record.
 const RECORD_BYTES_MIN: u16 = 16;
-
-/// Consul sends this many answers to a client that accepts only [`UDP_BYTES_MIN`].
-const SHORT_ANSWERS_MAX: usize = 3;
 
 /// The question follows the header.
 const HEADER_BYTES: usize = 12;
@@ -55,8 +52,6 @@ pub(super) struct Request {
     pub(super) client_edns: Option<ClientEdns>,
     pub(super) is_malformed: bool,
     transport: Transport,
-    /// Whether a response that is too long gets fewer answers instead of the flag TC, as in Consul.
-    gets_subset: bool,
 }
 
 /// What a client says about itself with EDNS.
@@ -94,14 +89,14 @@ impl Owner {
 
 impl Request {
     /// `None` if the bytes are no query.
-    pub(super) fn read(bytes: &[u8], transport: Transport, gets_subset: bool) -> Option<Request> {
+    pub(super) fn read(bytes: &[u8], transport: Transport) -> Option<Request> {
         let mut decoder = BinDecoder::new(bytes);
         let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
         if metadata.message_type != MessageType::Query {
             return None;
         }
         let mut request =
-            Request { metadata, query: None, client_edns: None, is_malformed: false, transport, gets_subset };
+            Request { metadata, query: None, client_edns: None, is_malformed: false, transport };
         request.is_malformed = request.read_sections(&mut decoder, counts).is_none();
         Some(request)
     }
@@ -128,18 +123,12 @@ impl Request {
         (self.response_bytes_max() / RECORD_BYTES_MIN).into()
     }
 
-    /// How many addresses or SRV records of one name the response can have.
-    pub(super) fn answer_count_max(&self) -> usize {
-        let is_short = self.gets_subset && self.response_bytes_max() == UDP_BYTES_MIN;
-        if is_short { SHORT_ANSWERS_MAX } else { self.record_count_max() }
-    }
-
     fn response_bytes_max(&self) -> u16 {
         match self.transport {
             Transport::Udp => self
                 .client_edns
                 .map_or(0, |client_edns| client_edns.udp_bytes)
-                .clamp(UDP_BYTES_MIN, if self.gets_subset { TCP_BYTES_MAX } else { UDP_BYTES_MAX }),
+                .clamp(UDP_BYTES_MIN, TCP_BYTES_MAX),
             Transport::Tcp => TCP_BYTES_MAX,
         }
     }
@@ -162,25 +151,9 @@ impl Response {
         Response { metadata, answers: Vec::new(), authorities: Vec::new(), additionals: Vec::new() }
     }
 
-    /// If it is too large, the additional records are left out first (RFC 2181, section 9), and then answers.
+    /// If it is too large, metadata is left out first, and then answers. It never has the flag TC, because HAProxy discards such an answer
+    /// and does not try TCP.
     pub(super) fn write(mut self, request: &Request) -> Option<Vec<u8>> {
-        if request.gets_subset {
-            return self.write_subset(request);
-        }
-        let mut bytes = self.write_what_fits(request)?;
-        if bytes[2] & TRUNCATED != 0 && !self.additionals.is_empty() {
-            self.additionals.clear();
-            bytes = self.write_what_fits(request)?;
-        }
-        // The flag asks the client to use TCP. If it does already, BIND reports a failure.
-        if request.transport == Transport::Tcp {
-            bytes[2] &= !TRUNCATED;
-        }
-        Some(bytes)
-    }
-
-    /// Never sets the flag TC, because HAProxy discards such an answer and does not try TCP. Metadata is left out first.
-    fn write_subset(mut self, request: &Request) -> Option<Vec<u8>> {
         let is_text = |record: &Record| record.data.record_type() == RecordType::TXT;
         let mut texts: Vec<_>;
         (texts, self.additionals) = mem::take(&mut self.additionals).into_iter().partition(is_text);

@@ -17,7 +17,7 @@ use super::{
     question::{Domain, Question, Reading, parents, readings, without_dc_label},
     resolvers::Resolvers,
     reverse::Owners,
-    style::Style,
+    style::{Style, targets},
     targets::{Host, Targets},
 };
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
         copies::catalog::{List, Scope, check_age},
         instance::has_tag,
         local::split_id,
-        member::{Member, MemberStatus},
+        member::{Member, MemberStatus, Members},
         problem::Problem,
         servers,
     },
@@ -84,23 +84,22 @@ impl Zone {
     }
 
     pub(super) fn style(&self) -> Style<'_> {
-        Style::of(&self.agent)
+        Style(&self.agent.settings)
     }
 
     /// The name must be in one of the domains.
     pub(super) async fn find(&self, name: &Name) -> Found {
         let datacenter = &self.agent.settings.datacenter;
-        let question = match Question::of(name, datacenter) {
-            Question::Missing if self.style().is_consul() => {
-                without_dc_label(name).map_or(Question::Missing, |name| {
+        let question =
+            match Question::of(name, datacenter) {
+                Question::Missing => without_dc_label(name).map_or(Question::Missing, |name| {
                     match Question::of(&name, datacenter) {
                         Question::Apex => Question::Parent,
                         question => question,
                     }
-                })
-            }
-            question => question,
-        };
+                }),
+                question => question,
+            };
         match question {
             Question::Apex => Found::Apex,
             Question::NameServer => self.name_server(),
@@ -112,9 +111,9 @@ impl Zone {
         }
     }
 
-    /// The addresses that a name below `in-addr.arpa` or `ip6.arpa` stands for, if the agent serves such names.
+    /// The addresses that a name below `in-addr.arpa` or `ip6.arpa` stands for.
     pub(super) fn network(&self, name: &Name) -> Option<IpNet> {
-        (self.style().is_consul() && Domain::of(name).is_none()).then(|| name.parse_arpa_name().ok())?
+        Domain::of(name).is_none().then(|| name.parse_arpa_name().ok())?
     }
 
     pub(super) async fn reverse(&self, network: IpNet) -> (ResponseCode, Option<Name>) {
@@ -187,7 +186,7 @@ impl Zone {
     }
 
     async fn check_copy(&self, service: Option<&str>) -> Result<(), Problem> {
-        check_age(self.agent.catalog.age(service).await?, self.agent.settings.max_stale)
+        check_age(self.agent.catalog.ask(service).await?, self.agent.settings.max_stale)
     }
 
     async fn has_copy(&self) -> bool {
@@ -196,7 +195,7 @@ impl Zone {
 
     /// The service `consul`, which lists the cluster's members.
     fn servers(&self, reading: &Reading<'_>) -> Option<Found> {
-        if !self.style().is_consul() || reading.service != servers::SERVICE || reading.tag.is_some() {
+        if reading.service != servers::SERVICE || reading.tag.is_some() {
             return None;
         }
         let servers = self.agent.servers.instances();
@@ -207,7 +206,7 @@ impl Zone {
         let all = servers.iter().map(|one| &one.instance).chain(list.of_service(servers::SERVICE));
         let healthy = all.filter(|one| one.state == State::Healthy);
         Some(Found::Name {
-            targets: Arc::new(self.style().targets(healthy)),
+            targets: Arc::new(targets(healthy, &self.agent.nodes.members())),
             may_be_alias: !reading.is_for_srv,
         })
     }
@@ -229,7 +228,7 @@ impl Zone {
                     continue;
                 }
             }
-            match self.derived().select(&self.agent.catalog.list(), &reading, self.style()) {
+            match self.derived().select(&self.agent.catalog.list(), &reading, &self.agent.nodes.members()) {
                 None => {}
                 Some(Selection { targets, is_parent, .. }) if is_parent || !targets.endpoints.is_empty() => {
                     return Found::Name { targets, may_be_alias: !reading.is_for_srv };
@@ -267,7 +266,7 @@ impl Derived {
         &mut self,
         list: &List,
         &Reading { service, tag, .. }: &Reading<'_>,
-        style: Style,
+        nodes: &Members,
     ) -> Option<Selection> {
         list.of_service(service).next()?;
         let key = (service.to_owned(), tag.map(str::to_owned));
@@ -276,7 +275,7 @@ impl Derived {
             return Some(selection.clone());
         }
         let healthy = || list.of_service(service).filter(|one| one.state == State::Healthy);
-        let targets = style.targets(healthy().filter(|one| tag.is_none_or(|tag| has_tag(one, tag))));
+        let targets = targets(healthy().filter(|one| tag.is_none_or(|tag| has_tag(one, tag))), nodes);
         let is_parent =
             tag.is_some_and(|tag| healthy().flat_map(|one| &one.record.tags).any(|own| is_parent(tag, own)));
         let selection = Selection { index, targets: Arc::new(targets), is_parent };
@@ -366,7 +365,7 @@ mod tests {
         let mut derived = Derived::default();
         let mut select = |tag: Option<&str>| {
             derived
-                .select(&list, &Reading { service: "web", tag, is_for_srv: false }, Style::Tenure)
+                .select(&list, &Reading { service: "web", tag, is_for_srv: false }, &Members::default())
                 .expect("it exists")
                 .targets
         };

@@ -197,7 +197,7 @@ fn node_id(fields: &mut Fields) -> Result<String> {
 fn instance(mut fields: Fields, node: &str) -> Result<(String, ExternalInstance)> {
     let (service, id, key) = names(&mut fields, "Service", node)?;
     let id = (id != key).then_some(&*id);
-    let context = RecordContext { node_address: "", id, is_from_file: false, like_consul: true };
+    let context = RecordContext { node_address: "", id, is_from_file: false };
     let record = read_record(&mut fields, context)?;
     if let Some(refusal) = connect(&mut fields)? {
         return Err(refusal);

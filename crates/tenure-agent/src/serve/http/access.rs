@@ -25,7 +25,7 @@ pub(in crate::serve) enum Need {
     Nothing,
     /// The route checks the token of a web session itself. Proxies forward the headers of other websites to it.
     SessionToken,
-    /// Callers on this machine need no token, except for metadata and the output of checks; see [`Caller::sees`].
+    /// For answers without metadata or the output of checks. Callers on this machine need no token.
     ServiceLists,
     /// The read token or the app token.
     Find,
@@ -47,18 +47,11 @@ pub(in crate::serve) struct ListenerPolicy {
     pub(in crate::serve) is_open: bool,
     /// A website could point its own name to this address. With TLS or a Unix socket, that does not help it.
     pub(in crate::serve) checks_host: bool,
-    /// See [`Caller::sees`].
-    pub(in crate::serve) refuses_partial_answers: bool,
 }
 
 impl ListenerPolicy {
     pub(in crate::serve) fn new(settings: &Settings, is_local: bool) -> ListenerPolicy {
-        ListenerPolicy {
-            is_local,
-            is_open: is_local && !settings.requires_tokens,
-            checks_host: false,
-            refuses_partial_answers: settings.like_consul,
-        }
+        ListenerPolicy { is_local, is_open: is_local && !settings.requires_tokens, checks_host: false }
     }
 }
 
@@ -67,7 +60,6 @@ pub(in crate::serve) struct Caller {
     pub(in crate::serve) roles: Roles,
     has_unknown_token: bool,
     is_local: bool,
-    refuses_partial_answers: bool,
 }
 
 impl Caller {
@@ -81,14 +73,6 @@ impl Caller {
 
     pub(in crate::serve) fn require(self, need: Need) -> Result<()> {
         if self.may(need) { Ok(()) } else { Err(self.refusal(need)) }
-    }
-
-    /// Whether an answer includes the part that has this need. With `--like-consul`, the request fails instead of omitting the part.
-    pub(in crate::serve) fn sees(self, need: Need) -> Result<bool> {
-        if self.refuses_partial_answers {
-            self.require(need)?;
-        }
-        Ok(self.may(need))
     }
 
     fn refusal(self, need: Need) -> Problem {
@@ -140,7 +124,6 @@ pub(in crate::serve) fn authorize_token(
         roles: roles.unwrap_or_default(),
         has_unknown_token: token.is_some() && roles.is_none(),
         is_local: policy.is_local,
-        refuses_partial_answers: policy.refuses_partial_answers,
     };
     if caller.has_unknown_token && need == Need::ServiceLists {
         return Err(caller.refusal(need));
@@ -210,12 +193,7 @@ mod tests {
     fn passes(need: Need, headers: &[(&'static str, &'static str)]) -> bool {
         let header =
             |(name, value): &(&str, &str)| (name.parse().expect("valid"), value.parse().expect("valid"));
-        let policy = ListenerPolicy {
-            is_local: true,
-            is_open: true,
-            checks_host: true,
-            refuses_partial_answers: false,
-        };
+        let policy = ListenerPolicy { is_local: true, is_open: true, checks_host: true };
         check_site(&headers.iter().map(header).collect(), need, policy, &["node-1".to_owned()]).is_ok()
     }
 
@@ -247,8 +225,7 @@ mod tests {
     fn only_callers_on_this_machine_list_services_without_a_token() {
         let may = |role: Option<Role>, is_local| {
             let roles = role.into_iter().fold(Roles::default(), Roles::with);
-            Caller { roles, has_unknown_token: false, is_local, refuses_partial_answers: false }
-                .may(Need::ServiceLists)
+            Caller { roles, has_unknown_token: false, is_local }.may(Need::ServiceLists)
         };
         assert!(may(None, true) && may(Some(Role::App), false) && may(Some(Role::Read), false));
         assert!(!may(None, false) && !may(Some(Role::Sessions), false));

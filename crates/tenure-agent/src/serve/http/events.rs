@@ -50,6 +50,7 @@ pub(in crate::serve) fn respond(
     events: impl Stream<Item = Result<Event>> + Send + 'static,
 ) -> Result<Response> {
     let waiting = call.agent.start_waiting()?;
+    let events = events.take_until(call.agent.until_stopping());
     let frames = stream::unfold(Some((Box::pin(events), waiting)), |state| async {
         let (mut events, waiting) = state?;
         Some(match timeout(SILENCE_MAX, events.next()).await {

@@ -16,8 +16,8 @@ use crate::{
 pub(in crate::serve) struct Admission(watch::Sender<Option<OwnedSemaphorePermit>>);
 
 impl Admission {
-    pub(super) fn new(services: &Services, is_required: bool) -> Admission {
-        Admission(watch::Sender::new(is_required.then(|| services.pause())))
+    pub(super) fn new(services: &Services) -> Admission {
+        Admission(watch::Sender::new(Some(services.pause())))
     }
 
     /// Returns whether the instances were waiting for it.

@@ -10,12 +10,11 @@ use serde_json::{Map, Value, value::RawValue};
 
 use super::{
     node::Node,
-    rules::{INTERVAL_MIN, RAISED_INTERVAL, Rules, TIMEOUT},
     source::{Added, Origin, raw, without_tokens},
 };
 use crate::{
     serve::{
-        fields::{Fields, is_empty},
+        fields::Fields,
         problem::{Problem, Result},
     },
     services::{Action, CheckError, CheckSpec, CheckState, HttpRequest, Level, Reach, Record, Redirects},
@@ -26,6 +25,16 @@ pub(in crate::serve) const NODE_MAINTENANCE: &str = "_node_maintenance";
 
 /// The same for an instance, whose ID follows.
 pub(in crate::serve) const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
+/// The default timeouts of checks in Consul's format.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The shortest interval and TTL. More frequent checks would load the agent and the service.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// It replaces an interval that is too short, as in Consul.
+const RAISED_INTERVAL: Duration = Duration::from_secs(1);
 
 const KINDS: &str = "needs exactly one of HTTP, TCP, GRPC and TTL";
 
@@ -60,8 +69,6 @@ pub(super) struct Defined {
     pub(super) first_level: Option<Level>,
     /// Set if it may not connect to its target now. That stops only a new check.
     pub(super) refusal: Option<Problem>,
-    /// The settings that have no effect. Older agents have accepted them, so they cause only a warning.
-    pub(super) ignored: Vec<Problem>,
     connection: Connection,
 }
 
@@ -97,18 +104,11 @@ impl Defined {
 
     /// How it is listed, apart from its result. `default_id` is left out. It is `None` for the node, whose checks have no defaults.
     pub(super) fn label(&self, default_id: Option<&str>) -> CheckState {
-        let kind = match self.spec.action {
-            Action::Http(..) => "http",
-            Action::Tcp(_) => "tcp",
-            Action::Grpc(_) => "grpc",
-            Action::Command(_) => "script",
-            Action::Report => "ttl",
-        };
         let name = if self.name.is_empty() && default_id.is_none() { &self.id } else { &self.name };
         CheckState {
             id: if Some(&*self.id) == default_id { "" } else { &self.id }.into(),
             name: format!("{name:.NAME_CHARS_MAX$}").into(),
-            kind: kind.into(),
+            kind: self.spec.action.kind().into(),
             notes: format!("{:.NOTES_CHARS_MAX$}", self.notes).into(),
             is_of_node: default_id.is_none(),
             ..CheckState::default()
@@ -141,33 +141,26 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
     let mut notes = String::new();
     let mut first_level = None;
     let mut refusal = None;
-    let mut ignored = Vec::new();
     let mut connection = Connection::default();
-    let rules = &owner.node.rules;
-    let mut follows_redirects = rules.like_consul;
     let mut spec: CheckSpec = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
         value => {
             let mut fields = outer.inner(name, value)?;
-            let mut spec = spec(&mut fields, rules, invalid)?;
+            let spec = spec(&mut fields, invalid)?;
             id = fields.text("CheckID")?.or(fields.text("ID")?);
             title = description(&mut fields, "Name");
             notes = description(&mut fields, "Notes");
-            first_level =
-                fields.level("Status")?.filter(|level| rules.like_consul || *level != Level::Warning);
+            first_level = fields.level("Status")?;
             fields.refuse_namespaces()?;
             connection.server_name = fields.text("TLSServerName")?;
-            let request = http_request(&mut fields)?;
+            let mut request = http_request(&mut fields)?;
             connection.skips_verification = fields.or_default("TLSSkipVerify")?;
             if connection.skips_verification {
                 tls = tls.without_verification();
             }
-            if rules.like_consul {
-                follows_redirects = !fields.or_default::<bool>("DisableRedirects")?;
-                spec.schedule.output_bytes_max =
-                    optional_limit(&mut fields, "OutputMaxSize").unwrap_or(u16::MAX);
-            } else {
-                ignored = ignored_settings(&mut fields, &spec);
+            if !fields.or_default::<bool>("DisableRedirects")? {
+                let reach = Arc::clone(&owner.node.reach);
+                request.redirects = Some(Redirects { reach, server_name: connection.server_name.clone() });
             }
             // The caller knows the instance.
             fields.take("ServiceID");
@@ -175,11 +168,8 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
             spec.request(|default| *default = request)
         }
     };
-    apply_rules(&mut spec, rules);
-    if follows_redirects {
-        let redirects =
-            Redirects { reach: Arc::clone(&owner.node.reach), server_name: connection.server_name.clone() };
-        spec = spec.request(|request| request.redirects = Some(redirects));
+    if spec.schedule.every < INTERVAL_MIN {
+        spec.schedule.every = RAISED_INTERVAL;
     }
     match &spec.action {
         Action::Command(_) if owner.origin == Origin::Http => {
@@ -201,34 +191,12 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
     let id = id.unwrap_or_default();
     let origin = owner.origin;
     let spec = spec.tls(tls);
-    Ok(Defined { id, origin, json, name: title, notes, spec, first_level, refusal, ignored, connection })
-}
-
-/// As in Consul, times that are too short are raised, and not refused.
-fn apply_rules(spec: &mut CheckSpec, rules: &Rules) {
-    let schedule = &mut spec.schedule;
-    schedule.like_consul = rules.like_consul;
-    schedule.drop_after = schedule.drop_after.map(|time| time.max(rules.drop_after_min));
-    if schedule.every < rules.interval_min {
-        schedule.every = RAISED_INTERVAL;
-    }
+    Ok(Defined { id, origin, json, name: title, notes, spec, first_level, refusal, connection })
 }
 
 /// `None` unless it is a positive number that fits. Saved registrations can have any value, because older agents ignored these fields.
 fn optional_limit<T: TryFrom<u64>>(fields: &mut Fields, name: &str) -> Option<T> {
     fields.take(name)?.as_u64().filter(|limit| *limit > 0)?.try_into().ok()
-}
-
-fn ignored_settings(fields: &mut Fields, spec: &CheckSpec) -> Vec<Problem> {
-    let mut ignored = Vec::new();
-    if fields.take("OutputMaxSize").is_some_and(|size| !is_empty(&size) && size != 4096) {
-        ignored.push(fields.invalid("OutputMaxSize", "needs --like-consul; the output is cut to 4 KiB"));
-    }
-    if fields.take("DisableRedirects") == Some(false.into()) && matches!(spec.action, Action::Http(..)) {
-        ignored
-            .push(fields.invalid("DisableRedirects", "false needs --like-consul; a redirect is a failure"));
-    }
-    ignored
 }
 
 /// Any value is accepted, because it has no effect on the check.
@@ -240,7 +208,7 @@ fn description(fields: &mut Fields, name: &str) -> String {
     }
 }
 
-fn spec(fields: &mut Fields, rules: &Rules, invalid: impl Fn(String) -> Problem) -> Result<CheckSpec> {
+fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<CheckSpec> {
     let unsupported = ["UDP", "H2PING", "AliasNode", "AliasService", "DockerContainerID", "OSService"];
     if let Some(name) = unsupported.into_iter().find(|name| fields.is_set(name)) {
         return Err(fields.invalid(name, format!("is not supported; a check {KINDS}")));
@@ -280,10 +248,12 @@ fn spec(fields: &mut Fields, rules: &Rules, invalid: impl Fn(String) -> Problem)
         let every =
             interval.ok_or_else(|| fields.invalid("Interval", "is missing; use a duration such as 10s"))?;
         let default_timeout =
-            if matches!(spec.action, Action::Command(_)) { rules.command_timeout } else { TIMEOUT };
+            if matches!(spec.action, Action::Command(_)) { COMMAND_TIMEOUT } else { TIMEOUT };
         spec = spec.every(every).timeout(timeout.unwrap_or(default_timeout)).fail(fail).pass(pass);
     }
     spec.schedule.drop_after = drop_after;
+    spec.schedule.output_bytes_max = optional_limit(fields, "OutputMaxSize").unwrap_or(u16::MAX);
+    spec.schedule.has_consul_rules = true;
     Ok(spec)
 }
 

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
@@ -30,6 +30,9 @@ pub(super) const NODE: &str = "";
 
 /// The most checks of one instance, and of the node. Consul has no limit, but here they all are stored in one value.
 pub(in crate::serve) const CHECKS_MAX: usize = 256;
+
+/// The TTL of a check shortens that of its instance's lease, but not below the default. So the instance survives a restart of the agent.
+const LEASE_TTL_MIN: Duration = Duration::from_secs(10);
 
 pub(super) struct Definition {
     /// See [`Node::key`].
@@ -83,7 +86,6 @@ impl Definition {
             node_address: node.address.get(),
             id: (id != key).then_some(&id),
             is_from_file: source.origin == Origin::File,
-            like_consul: node.rules.like_consul,
         };
         let record = read_record(&mut fields, context)?;
         let checks =
@@ -160,13 +162,18 @@ impl Definition {
         services: &Services,
     ) -> Result<(Prepared, Vec<Option<Outcome>>)> {
         let Record { address, port, tags, meta, .. } = self.instance.record.clone();
+        // Nobody receives the reports while the agent is down, so a long `--ttl` must not keep their checks passing.
+        let reported = self.checks.iter().filter(|check| check.spec.waits_for_reports());
+        let ttl = reported
+            .map(|check| check.spec.schedule.timeout.max(LEASE_TTL_MIN))
+            .fold(node.ttl, Duration::min);
         let service = Service {
             id: Some(if self.key == NODE { node.name.clone() } else { self.instance.id.clone() }),
             port,
             tags,
             meta,
-            ttl: node.ttl,
-            grace: node.grace,
+            ttl,
+            grace: node.grace.saturating_add(node.ttl - ttl),
             ..Service::new(&self.instance.service, address)
         };
         let mut specs = Vec::new();
@@ -186,14 +193,6 @@ impl Definition {
 
 pub(in crate::serve) fn default_check_id(id: &str) -> String {
     format!("service:{id}")
-}
-
-/// The ID that the author of a registration expects it to have, even if it is invalid.
-pub(in crate::serve) fn intended_id(object: &Map<String, Value>) -> Option<String> {
-    let mut fields = Fields::new(object.clone());
-    let value =
-        ["ID", "Name"].into_iter().filter_map(|name| fields.take(name)).find(|value| !is_empty(value))?;
-    Some(value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
 /// The name of the service, the ID, and its key.

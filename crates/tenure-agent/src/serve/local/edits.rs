@@ -35,23 +35,13 @@ impl Local {
             || Problem::not_found(format!("ServiceID {:?} does not exist", service_id.unwrap_or_default()));
         let (Definition { mut source, checks, .. }, mut progress) =
             self.editable(&key).ok_or_else(unknown)?;
-        match checks.iter().find(|check| check.id == id).map(|check| check.origin) {
-            Some(Origin::File) if !self.node.rules.allows_redefinition => {
-                return Err(Problem::conflict(format!(
-                    "field ID: {id:?} is declared in a file of the agent"
-                )));
-            }
-            Some(_) => source.remove(&id),
-            None => {}
+        if checks.iter().any(|check| check.id == id) {
+            source.remove(&id);
         }
         source.add([added]);
         let definition = Definition::read(source, &self.node)?;
         let new = definition.checks.last().expect("one was added");
         new.refusal.clone().map_or(Ok(()), Err)?;
-        if new.first_level == Some(Level::Critical) && !self.node.rules.like_consul {
-            // The program may have restarted, and the last report is that of its predecessor.
-            progress.remove(&id);
-        }
         progress.entry(id.clone()).and_modify(|earlier| earlier.reported_at = Some(Instant::now()));
         self.edit(&definition, &progress).await?;
         Ok(Changed { id, owner: self.own_by_key(&key) })

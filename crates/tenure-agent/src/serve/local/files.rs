@@ -1,5 +1,7 @@
 //! Reads the files that declare services. A file has one registration, or Consul's fields `service`, `services`, `check` and `checks`.
+//! Next to these, it can have the settings of Consul's own agent.
 
+mod consul_settings;
 mod hcl;
 
 use std::{
@@ -9,7 +11,6 @@ use std::{
 
 use serde_json::{Map, Value};
 
-use super::rules::Rules;
 use crate::{
     config::files::FileFormat,
     serve::{
@@ -25,16 +26,17 @@ pub(super) struct Declared {
     pub(super) services: Vec<Object>,
     /// The checks outside of services.
     pub(super) checks: Vec<Object>,
-    /// Whether unsupported settings are errors. In a file that older agents load, they only cause a warning.
-    pub(super) is_strict: bool,
+    /// The names of Consul's own settings.
+    pub(super) ignored: Vec<String>,
 }
 
 /// Each file with its content. The error is a sentence for the user.
-pub(super) fn read(paths: &[PathBuf], rules: &Rules) -> Result<Vec<(PathBuf, Declared)>, String> {
+pub(super) fn read(paths: &[PathBuf], requires_tokens: bool) -> Result<Vec<(PathBuf, Declared)>, String> {
     let mut found = Vec::new();
     for path in paths {
         for file in files(path).map_err(|error| format!("cannot read {}: {error}", path.display()))? {
-            let declared = read_file(&file, rules).map_err(|why| format!("{}: {why}", file.display()))?;
+            let declared =
+                read_file(&file, requires_tokens).map_err(|why| format!("{}: {why}", file.display()))?;
             found.push((file, declared));
         }
     }
@@ -62,10 +64,10 @@ fn is_hcl(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "hcl")
 }
 
-fn read_file(file: &Path, rules: &Rules) -> Result<Declared, String> {
+fn read_file(file: &Path, requires_tokens: bool) -> Result<Declared, String> {
     let bytes = fs::read(file).map_err(|error| error.to_string())?;
     let is_json = format(file) == Some(FileFormat::Json);
-    if rules.like_consul && is_json && bytes.trim_ascii().is_empty() {
+    if is_json && bytes.trim_ascii().is_empty() {
         return Ok(Declared::default());
     }
     let document = match format(file) {
@@ -73,32 +75,26 @@ fn read_file(file: &Path, rules: &Rules) -> Result<Declared, String> {
         None if is_hcl(file) => hcl::read(&tenure_text::decode(&bytes)?)?,
         None => return Err("the format must be JSON, HCL, YAML or TOML, with that extension".to_owned()),
     };
-    // An editor or a failed script may have truncated it. Consul's users have empty files in HCL, and `{}` in JSON.
-    let may_be_empty = is_hcl(file) || (is_json && bytes.contains(&b'{'));
+    // An editor or a failed script may have truncated it. Consul's users have empty files in HCL, and in JSON.
+    let may_be_empty = is_hcl(file) || is_json;
     if document.is_empty() && !may_be_empty {
         return Err(
             "it is empty; to declare no services, delete it or give `services` an empty list".to_owned()
         );
     }
-    declared(document, is_hcl(file)).map_err(|problem| problem.message)
+    declared(document, requires_tokens).map_err(|problem| problem.message)
 }
 
-/// Consul's own configuration, which is often next to the service files, has at least one of these.
-const CONSUL_SETTINGS: [&str; 5] = ["data_dir", "datacenter", "retry_join", "bind_addr", "server"];
-
-fn declared(document: Object, is_hcl: bool) -> Result<Declared> {
+fn declared(document: Object, requires_tokens: bool) -> Result<Declared> {
     let mut fields = Fields::new(document.clone());
     if fields.take("name").is_some() {
-        return Ok(Declared { services: vec![document], checks: Vec::new(), is_strict: is_hcl });
+        return Ok(Declared { services: vec![document], ..Declared::default() });
     }
     let services = objects(&mut fields, ["services", "service"], |_| true)?;
     let checks = objects(&mut fields, ["checks", "check"], |value| !is_empty(value))?;
-    if let Some(name) = CONSUL_SETTINGS.into_iter().find(|name| fields.is_set(name)) {
-        return Err(fields
-            .invalid(name, "is a setting of Consul's agent; move this file away from the service files"));
-    }
+    let ignored = consul_settings::take(&mut fields, requires_tokens)?;
     fields.finish()?;
-    Ok(Declared { is_strict: is_hcl || !checks.is_empty(), services, checks })
+    Ok(Declared { services, checks, ignored })
 }
 
 fn objects(fields: &mut Fields, names: [&str; 2], counts: fn(&Value) -> bool) -> Result<Vec<Object>> {

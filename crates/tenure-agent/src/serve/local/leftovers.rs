@@ -1,5 +1,5 @@
-//! Removes the instances that an earlier agent has left on this node, for example one that lost its state directory. With
-//! `--like-consul`, they would stay listed for days.
+//! Removes the instances that an earlier agent has left on this node, for example one that lost its state directory.
+//! They would stay listed for days.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

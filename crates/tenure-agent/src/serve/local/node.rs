@@ -9,7 +9,6 @@ use tenure_client::{Client, Tls};
 use super::{
     address::Address,
     identity::{Identity, NAME_FILE},
-    rules::Rules,
 };
 use crate::{
     serve::{
@@ -27,9 +26,8 @@ pub(in crate::serve) struct Node {
     /// The terms of the instances' leases.
     pub(super) ttl: Duration,
     pub(super) grace: Duration,
-    pub(super) reach: Arc<Reach>,
+    pub(in crate::serve) reach: Arc<Reach>,
     pub(super) check_tls: Tls,
-    pub(super) rules: Rules,
 }
 
 impl Node {
@@ -44,17 +42,15 @@ impl Node {
         };
         let identity = Identity::load(dir).map_err(StartError::System)?;
         let ttl = settings.critical_after.map_or(settings.ttl, |time| time.min(settings.ttl));
-        let grace = if settings.like_consul { settings.grace_like_consul } else { settings.grace };
         Ok(Node {
             name: name(settings, dir)?,
             address: Address::new(address),
             identity,
             meta: settings.node_meta.clone(),
             ttl,
-            grace: grace.saturating_add(settings.ttl - ttl),
+            grace: settings.grace.saturating_add(settings.ttl - ttl),
             reach: Arc::new(Reach(settings.check_networks.clone())),
             check_tls: settings.check_tls.clone(),
-            rules: Rules::new(settings.like_consul),
         })
     }
 
@@ -64,7 +60,7 @@ impl Node {
             name: self.name.clone(),
             address: self.address.get().to_owned(),
             meta: self.meta.clone(),
-            like_consul: self.rules.like_consul,
+            outlives_agent: true,
             ..NodeRecord::default()
         }
     }

@@ -23,7 +23,6 @@ pub(in crate::serve) struct RecordContext<'a> {
     /// Set if the ID in the cluster differs from it.
     pub(in crate::serve) id: Option<&'a str>,
     pub(in crate::serve) is_from_file: bool,
-    pub(in crate::serve) like_consul: bool,
 }
 
 /// What Consul knows about an instance, and Tenure does not.
@@ -46,6 +45,16 @@ pub(in crate::serve) struct Details {
     pub(in crate::serve) socket_path: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::serve) ports: Vec<NamedPort>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::serve) locality: Option<Locality>,
+}
+
+/// It is only stored and listed.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(in crate::serve) struct Locality {
+    region: String,
+    zone: String,
 }
 
 /// One of several ports of an instance. Its record has the default one.
@@ -75,8 +84,7 @@ pub(in crate::serve) fn read_record(fields: &mut Fields, context: RecordContext)
     let address = fields.text("Address")?;
     let has_address = address.is_some();
     let address = address.unwrap_or_else(|| context.node_address.to_owned());
-    let check = if context.like_consul { check_free_address } else { check_address };
-    check(&address).map_err(|why| fields.invalid("Address", why))?;
+    check_free_address(&address).map_err(|why| fields.invalid("Address", why))?;
     let port =
         fields.optional("Port").map_err(|_| fields.invalid("Port", "must be a number from 0 to 65535"))?;
     // As in Consul, `null` is an empty text in metadata and tags.
@@ -87,21 +95,19 @@ pub(in crate::serve) fn read_record(fields: &mut Fields, context: RecordContext)
     if meta.contains_key(DETAILS) {
         return Err(fields.invalid("Meta", format!("the key {DETAILS} is reserved")));
     }
-    // Without the flag, libraries must not find new metadata in instances that were always accepted.
     let details = Details {
         id: context.id.map(str::to_owned),
-        uses_node_address: !has_address && context.like_consul,
-        enables_tag_override: fields.is_set("EnableTagOverride") && context.like_consul,
+        uses_node_address: !has_address,
+        enables_tag_override: fields.is_set("EnableTagOverride"),
         socket_path: fields.text("SocketPath")?,
         ports: ports(fields)?,
+        locality: locality(fields)?,
         ..addresses_and_weights(fields, context.is_from_file)?
     };
     let encoded = serde_json::to_string(&details).expect("all keys are texts");
     if encoded != "{}" {
         meta.insert(DETAILS.to_owned(), encoded);
     }
-    // It matters only for Consul's proxies.
-    fields.take("Locality");
     let default_port = details.ports.iter().find(|port| port.default).map(|port| port.port);
     let port = port.into_iter().chain(default_port).find(|port| *port != 0);
     let tags = tags.into_iter().map(Option::unwrap_or_default).collect();
@@ -130,6 +136,13 @@ fn check_free_address(address: &str) -> Result<(), &'static str> {
 
 fn ip(address: &str) -> Option<IpAddr> {
     address.trim_matches(['[', ']']).parse().ok()
+}
+
+fn locality(fields: &mut Fields) -> Result<Option<Locality>> {
+    let Some(value) = fields.take("Locality").filter(|value| !is_empty(value)) else { return Ok(None) };
+    let mut inner = fields.inner("Locality", value)?;
+    let locality = Locality { region: inner.or_default("Region")?, zone: inner.or_default("Zone")? };
+    inner.finish().map(|()| Some(locality))
 }
 
 fn ports(fields: &mut Fields) -> Result<Vec<NamedPort>> {

@@ -29,14 +29,15 @@ impl Local {
     }
 
     pub(super) fn read_files(&self) -> Result<Sources, StartError> {
-        let files = files::read(&self.files, &self.node.rules).map_err(StartError::Invalid)?;
+        let files = files::read(&self.files, self.requires_tokens).map_err(StartError::Invalid)?;
         let mut sources = Sources::from([(NODE.to_owned(), Source::of_node())]);
-        let mut declaring_files = DeclaringFiles {
-            allows_redefinition: self.node.rules.allows_redefinition,
-            claims: HashMap::new(),
-        };
+        let mut declaring_files = DeclaringFiles::default();
         let invalid = |path: &Path, why| StartError::Invalid(format!("{}: {why}", path.display()));
         for (path, file) in &files {
+            if !file.ignored.is_empty() {
+                let settings = file.ignored.join(", ");
+                tracing::warn!(file = %path.display(), settings, "these settings of Consul have no effect");
+            }
             self.read_services(path, file, &mut sources, &mut declaring_files)
                 .map_err(|why| invalid(path, why))?;
         }
@@ -56,20 +57,14 @@ impl Local {
         declaring_files: &mut DeclaringFiles,
     ) -> Result<()> {
         for object in &file.services {
-            let mut definition = self.validate(Source::new(Origin::File, object))?;
-            match definition.refusal() {
-                Some(problem) if file.is_strict => return Err(problem),
-                Some(problem) => tracing::warn!(file = %path.display(), %problem, "a setting is ignored"),
-                None => {}
+            let definition = self.validate(Source::new(Origin::File, object))?;
+            if let Some(problem) = definition.refusal() {
+                tracing::warn!(file = %path.display(), %problem, "a setting has no effect");
             }
             let key = &definition.key;
-            declaring_files.claim("ID", key, key, path)?;
+            declaring_files.claim("ID", key, path)?;
             for check in &definition.checks {
-                declaring_files.claim("check ID", &check.id, key, path)?;
-            }
-            if let Some(earlier) = sources.remove(key) {
-                definition =
-                    definition.keep_checks_of(&Definition::read(earlier, &self.node)?, &self.node)?;
+                declaring_files.claim("check ID", &check.id, path)?;
             }
             sources.insert(definition.key, definition.source);
         }
@@ -86,12 +81,9 @@ impl Local {
         for object in &file.checks {
             let (service_id, added) = check::separate(object.clone(), Origin::File)?;
             let key = service_id.map_or(NODE.to_owned(), |id| self.node.key(&id));
-            let is_repeated = declaring_files.claim("check ID", &added.id, &key, path)?;
+            declaring_files.claim("check ID", &added.id, path)?;
             let unknown = || Problem::invalid(format!("field ServiceID: no file declares the ID {key:?}"));
             let source = sources.get_mut(&key).ok_or_else(unknown)?;
-            if is_repeated {
-                source.remove(&added.id);
-            }
             source.add([added]);
             self.validate(source.clone())?.refusal().map_or(Ok(()), Err)?;
         }
@@ -153,22 +145,16 @@ impl Local {
 }
 
 /// Finds the IDs that are declared twice.
-struct DeclaringFiles {
-    allows_redefinition: bool,
-    /// For each kind of ID and ID: the key of its instance or of the node, and its file.
-    claims: HashMap<(&'static str, String), (String, PathBuf)>,
-}
+#[derive(Default)]
+struct DeclaringFiles(HashMap<(&'static str, String), PathBuf>);
 
 impl DeclaringFiles {
-    /// Returns whether it replaces an earlier declaration. A check never moves to another owner, which would leave the first unchecked.
-    fn claim(&mut self, what: &'static str, id: &str, owner: &str, path: &Path) -> Result<bool> {
-        let earlier = self.claims.insert((what, id.to_owned()), (owner.to_owned(), path.to_owned()));
-        let Some((earlier_owner, other)) = earlier else { return Ok(false) };
-        let problem = Problem::invalid(format!("the {what} {id:?} is also declared in {}", other.display()));
-        if !self.allows_redefinition || earlier_owner != owner {
-            return Err(problem);
+    fn claim(&mut self, what: &'static str, id: &str, path: &Path) -> Result<()> {
+        match self.0.insert((what, id.to_owned()), path.to_owned()) {
+            None => Ok(()),
+            Some(other) => {
+                Err(Problem::invalid(format!("the {what} {id:?} is also declared in {}", other.display())))
+            }
         }
-        tracing::warn!(file = %path.display(), %problem, "the last declaration counts");
-        Ok(true)
     }
 }

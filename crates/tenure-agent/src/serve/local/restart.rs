@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     CLUSTER_WAIT_MAX, Local,
-    definition::{Definition, NODE, Progress, intended_id},
+    definition::{Definition, NODE, Progress},
     saved::{self, NODE_FILE, Saved},
     source::Origin,
 };
@@ -67,12 +67,7 @@ impl Local {
     /// Returns the lease, and whether a result has expired while the agent was down.
     fn resume(self: &Arc<Self>, content: &[u8], is_recent: bool) -> Result<(Option<LeaseId>, bool)> {
         let saved: Saved = serde_json::from_slice(content).map_err(Problem::invalid)?;
-        let mut definition = Definition::read(saved.source(), &self.node).inspect_err(|_| {
-            let id = saved.source().object().ok().flatten().as_ref().and_then(intended_id);
-            if let Some(id) = id {
-                self.former.insert(&self.dir, &self.node.key(&id));
-            }
-        })?;
+        let mut definition = Definition::read(saved.source(), &self.node)?;
         // `Status` counts only for a new check. It is among the saved results if it is still valid.
         for check in definition.checks.iter_mut().filter(|check| !check.spec.waits_for_reports()) {
             check.first_level = None;

@@ -7,9 +7,8 @@ use tokio::time::Instant;
 
 use super::{
     definition::{Definition, Earlier, NODE, Progress},
-    rules::Rules,
     saved::Saved,
-    source::{Origin, Source},
+    source::Source,
 };
 use crate::{
     serve::problem::{Problem, Result},
@@ -63,7 +62,7 @@ impl Table {
         self.entries.iter().map(|(key, entry)| (&**key, &**entry)).filter(|(key, _)| *key != NODE)
     }
 
-    pub(super) fn admit(&self, new: &Definition, count_max: usize, rules: &Rules) -> Result<()> {
+    pub(super) fn admit(&self, new: &Definition, count_max: usize) -> Result<()> {
         let key = &*new.key;
         let count = self.entries.len() - usize::from(self.entries.contains_key(NODE));
         match self.entries.get(key) {
@@ -74,14 +73,6 @@ impl Table {
             None if key != NODE && count >= count_max => {
                 return Err(Problem::too_many(format!(
                     "the agent has {count_max} instances; raise its --max-instances"
-                )));
-            }
-            Some(old)
-                if !rules.allows_redefinition
-                    && (old.source.origin, new.source.origin) == (Origin::File, Origin::Http) =>
-            {
-                return Err(Problem::conflict(format!(
-                    "field ID: {key:?} is declared in a file of the agent"
                 )));
             }
             _ => {}

@@ -1,7 +1,5 @@
 //! Adds this agent to the list of nodes, and keeps its key and its record up to date.
 
-use std::time::Duration;
-
 use tenure_client::{AnyGrant, Compare, Get, LeaseId, Put, Txn, leases::NewLease};
 use tokio::time::{sleep, timeout};
 
@@ -14,14 +12,10 @@ use crate::{
     services::node::{key, record_key},
 };
 
-/// The first agent gives the others this much time to follow, before it shows the list.
-const OTHERS_WAIT: Duration = Duration::from_millis(300);
-
 impl Nodes {
     /// Fails when the agent has lost its place in the list. Returns the other agent if that keeps the name.
     pub(super) async fn join_and_stay(&self, mut has_record: bool) -> Result<Node> {
-        let is_alone = self.is_empty();
-        if is_alone && !self.has_sessions().await? {
+        if !*self.is_needed.borrow() && !self.has_sessions().await? {
             self.until_needed().await;
         }
         let (grant, alive) = loop {
@@ -51,9 +45,6 @@ impl Nodes {
         };
         self.local.admission.grant();
         self.warn_if_cloned();
-        if is_alone {
-            sleep(OTHERS_WAIT).await;
-        }
         self.own.send_replace(Some(Ok(grant.id())));
         Err(tokio::select! {
             problem = self.stay(grant.id(), has_record) => problem,
@@ -75,18 +66,12 @@ impl Nodes {
         }
     }
 
-    fn is_empty(&self) -> bool {
-        self.roster().agents().next().is_none()
-    }
-
     async fn until_needed(&self) {
-        let mut members = self.subscribe();
         let mut is_needed = self.is_needed.subscribe();
-        let mut checks = self.local.node_checks();
+        let mut changes = self.local.check_changes.subscribe();
         tokio::select! {
-            _ = members.wait_for(|_| !self.is_empty()) => {}
             _ = is_needed.wait_for(|is_needed| *is_needed) => {}
-            _ = checks.wait_for(|checks| !checks.is_empty()) => {}
+            _ = changes.wait_for(|()| !self.local.is_empty()) => {}
         }
     }
 
@@ -103,7 +88,7 @@ impl Nodes {
     async fn lease(&self, earlier: Option<LeaseId>) -> Result<AnyGrant> {
         let mut resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
         let ttl_ms = self.ttl.as_millis() as u64;
-        let details = resumed.as_ref().and_then(AnyGrant::details).filter(|_| self.like_consul);
+        let details = resumed.as_ref().and_then(AnyGrant::details);
         let earlier_ttl_ms = details.map_or(ttl_ms, |granted| granted.lease.ttl_ms);
         if earlier_ttl_ms < ttl_ms {
             self.client.renewals().renew(earlier.as_slice(), Some(self.ttl)).await?;
@@ -138,12 +123,10 @@ impl Nodes {
             let Some(listed) = listed.filter(|listed| listed.lease == lease.0) else {
                 return Problem::unavailable("the agent is no longer in the list of nodes");
             };
-            let is_own = self.is_own(&listed.value);
-            if !is_own && self.like_consul && listed.value.guards_name {
+            if !self.is_own(&listed.value) && listed.value.guards_name {
                 return Problem::unavailable("another agent has taken over this node");
             }
-            // Agents without `--like-consul` can share a name. They must not overwrite each other forever.
-            if (is_own || self.like_consul || has_new_checks) && !self.is_listed(lease, has_record) {
+            if !self.is_listed(lease, has_record) {
                 match self.write(lease, listed.mod_revision, &mut has_record).await {
                     Ok(true) if has_new_checks => {}
                     Err(problem) if problem.is_forbidden() => return problem,
@@ -179,7 +162,7 @@ impl Nodes {
             checks: self.local.node_checks().borrow().clone(),
             id: node.identity.id.clone(),
             directory: node.identity.directory.clone(),
-            guards_name: self.like_consul,
+            guards_name: true,
             lease: lease.0,
         }
     }
@@ -219,9 +202,7 @@ impl Nodes {
         if *has_record {
             self.discard(LeaseId(reaping), "its node has returned").await;
         } else if !node.meta.is_empty() {
-            tracing::warn!(
-                "--node-meta is not stored; grant the permission with `tenure role allow --consul`"
-            );
+            tracing::warn!("--node-meta is not stored; grant the permission with `tenure role allow --node`");
         }
         timeout(self.ttl, self.until_revision(written.header.unwrap_or_default().revision))
             .await

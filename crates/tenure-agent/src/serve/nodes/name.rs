@@ -15,7 +15,7 @@ use crate::{
     services::node::key,
 };
 
-/// An agent that guards its name renews its lease at least this often, whatever its TTL is.
+/// An agent renews its lease at least this often, whatever its TTL is.
 const RENEW_EVERY: Duration = Duration::from_millis(3400);
 
 /// After this time without a renewal, such a holder counts as stopped.
@@ -52,15 +52,6 @@ impl Nodes {
             && own.address.is_or_was(&holder.address)
             && (holder.id.is_empty() || holder.directory == own.identity.directory);
         if is_earlier_process {
-            return Ok(Verdict::Resume);
-        }
-        if !self.like_consul {
-            let what = if own.address.is_or_was(&holder.address) {
-                "had another --state-dir"
-            } else {
-                "was at another address"
-            };
-            tracing::warn!(address = ?holder.address, "this node {what}; if that agent still runs, change --node");
             return Ok(Verdict::Resume);
         }
         tracing::info!(
@@ -138,7 +129,7 @@ impl Nodes {
 
     /// Adds renewals if the usual three in each TTL are too rare.
     pub(super) async fn guard_name(&self, grant: &AnyGrant) -> Infallible {
-        if !self.like_consul || grant.ttl() <= 3 * RENEW_EVERY {
+        if grant.ttl() <= 3 * RENEW_EVERY {
             return pending().await;
         }
         let renew = async || match grant.details() {

@@ -72,8 +72,6 @@ impl Nodes {
     pub(in crate::serve) async fn remove(&self, name: &str, prunes: bool) -> Result<()> {
         let unknown = || Problem::not_found(format!("agent: No node found with name '{name}'"));
         check_name(name).map_err(|_| unknown())?;
-        // An agent that has not joined follows this one, and so shows that it runs.
-        self.join_once().await;
         let mut leases = node_leases::list(&self.client, name).await?;
         let (stored, record) = loop {
             let read = Txn::new().then(Get::key(key(name))).then(Get::key(record_key(name)));

@@ -70,10 +70,8 @@ async fn catalog(
     {
         tracing::info!("the cluster has not answered; serving the saved copy until it does");
         agent.nodes.restore(folder.read(NODES, Ok).await.unwrap_or_default());
-        if agent.settings.like_consul {
-            let servers = folder.read(SERVERS, |saved: SavedInstance| Ok(saved.into_change())).await;
-            agent.servers.restore(List::of(servers.unwrap_or_default()).shared(None));
-        }
+        let servers = folder.read(SERVERS, |saved: SavedInstance| Ok(saved.into_change())).await;
+        agent.servers.restore(List::of(servers.unwrap_or_default()).shared(None));
         agent.catalog.restore(coverage, instances, found.and_then(|found| found.indexes.clone()));
     }
     if is_needed || was_cut_off {

@@ -277,11 +277,11 @@ impl Writer {
                 return Ok(());
             }
             let version = self.catalog_version(&coverage);
-            let instances = self.agent.catalog.list().shared(None);
+            let mut instances = self.agent.catalog.list().shared(None);
+            // The next process would take them for confirmed, and they may be from a cluster that was replaced.
+            instances.retain(|one| !one.is_unconfirmed);
             self.write_instances(SERVICES, instances).await?;
-            if self.agent.settings.like_consul {
-                self.write_instances(SERVERS, self.agent.servers.to_save()).await?;
-            }
+            self.write_instances(SERVERS, self.agent.servers.to_save()).await?;
             self.catalog_budget.spend(self.manifest_bytes);
             self.write_nodes().await?;
             self.written.catalog = Some(version);

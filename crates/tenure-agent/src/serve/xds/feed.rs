@@ -25,7 +25,7 @@ pub(super) use self::subscriber::Subscriber;
 use self::{clusters::Clusters, hosts::Hosts, recovery::Recovery, service::Service};
 use crate::serve::{context::Context, copies::catalog::ServiceQueue};
 
-/// How often the feed looks for outages, and at what it holds back. Changes of instances do not wait for this.
+/// How often the feed looks at what it holds back. Changes of instances do not wait for this.
 const RETRY_EVERY: Duration = Duration::from_millis(250);
 
 pub(in crate::serve) struct Feed {
@@ -72,7 +72,6 @@ impl Feed {
                     mem::take(&mut unfinished)
                 }
             };
-            recovery.look_for_outage(agent);
             keys.extend(self.take_changes(&recovery));
             for key in keys {
                 for service in self.state().services.get_mut(&key).into_iter().flat_map(BTreeMap::values_mut)

@@ -47,8 +47,8 @@ fn failures_warn_before_they_are_critical_but_never_after() {
 }
 
 #[test]
-fn like_consul_only_the_first_result_skips_the_thresholds() {
-    let schedule = Schedule { like_consul: true, ..probed().fail(2).pass(2).schedule };
+fn with_consul_rules_only_the_first_result_skips_the_thresholds() {
+    let schedule = Schedule { has_consul_rules: true, ..probed().fail(2).pass(2).schedule };
     assert_eq!(phases_with(&schedule, "+--++"), [Passing, Passing, Critical, Critical, Passing]);
 }
 

@@ -17,7 +17,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) async fn run(
     supervisor: &[OsString],
     command: &str,
-    like_consul: bool,
+    has_consul_rules: bool,
 ) -> Result<Outcome, String> {
     let mut line = supervisor.to_vec();
     line.extend(["sh", "-c", command].map(OsString::from));
@@ -58,7 +58,7 @@ pub(super) async fn run(
     let output = String::from_utf8_lossy(&output);
     match status.code() {
         Some(0) => Ok(Outcome::new(Level::Passing, &output)),
-        Some(1) if like_consul => Ok(Outcome::new(Level::Warning, &output)),
+        Some(1) if has_consul_rules => Ok(Outcome::new(Level::Warning, &output)),
         _ => Err(format!("{status}\n{output}")),
     }
 }

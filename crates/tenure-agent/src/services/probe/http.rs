@@ -69,14 +69,14 @@ fn options_after_redirect(
     ProbeOptions {
         tls: first.tls.clone().server_name(redirects.server_name.as_deref().unwrap_or(host)),
         reach: if is_first_host { first.reach.clone() } else { Some(Arc::clone(&redirects.reach)) },
-        like_consul: first.like_consul,
+        has_consul_rules: first.has_consul_rules,
     }
 }
 
 fn outcome(Reply { status, body, .. }: &Reply, options: &ProbeOptions) -> Outcome {
     let level = match *status {
         _ if status.is_success() => Level::Passing,
-        StatusCode::TOO_MANY_REQUESTS if options.like_consul => Level::Warning,
+        StatusCode::TOO_MANY_REQUESTS if options.has_consul_rules => Level::Warning,
         _ => Level::Critical,
     };
     Outcome::new(level, &format!("HTTP {status}\n{}", String::from_utf8_lossy(body)))
@@ -86,7 +86,7 @@ async fn fetch(hop: &Hop, options: &ProbeOptions) -> Result<Reply, String> {
     let Hop { server, path, .. } = hop;
     let request = request(hop, options).map_err(|error| format!("invalid path {path}: {error}"))?;
     let stream = connect(server, options).await?;
-    let shows_body = options.reach.is_none() && !options.like_consul;
+    let shows_body = options.reach.is_none() && !options.has_consul_rules;
     if server.uses_tls {
         let stream =
             options.tls.connect_http1(stream, &server.host).await.map_err(|error| error.to_string())?;
@@ -101,7 +101,7 @@ fn request(hop: &Hop, options: &ProbeOptions) -> hyper::http::Result<Request<Ful
     let endpoint = server.endpoint();
     let mut request =
         Request::get(utf8_percent_encode(path, ENCODED).to_string()).method(parts.method.clone());
-    request = if options.like_consul {
+    request = if options.has_consul_rules {
         // Some servers redirect until the host is spelled without its default port, or admit checks by their user agent.
         let default_port = if server.uses_tls { ":443" } else { ":80" };
         request
@@ -201,7 +201,7 @@ mod tests {
     fn only_the_own_host_of_a_trusted_check_is_exempt_from_the_reach() {
         let redirects = Redirects { reach: Arc::default(), server_name: None };
         let is_limited = |reach, host| {
-            let first = ProbeOptions { tls: Tls::default(), reach, like_consul: true };
+            let first = ProbeOptions { tls: Tls::default(), reach, has_consul_rules: true };
             options_after_redirect(&first, &redirects, "shop.test", host).reach.is_some()
         };
         assert!(!is_limited(None, "shop.test"));

@@ -55,12 +55,12 @@ fn a_start_during_any_outage_answers_promptly_with_the_age() {
         |cluster| cluster.refuse("a"),
         |cluster| ["m2", "m3"].into_iter().for_each(|member| cluster.kill(member)),
     ];
-    for (outage, like_consul) in outages.into_iter().zip([true, false, false]) {
+    for outage in outages {
         simulate(async move || {
             let cluster = TestCluster::start(3).await;
             cluster.add_user("unused", []).await;
             let login = Login::password("root", "root");
-            let agent = cluster.agent_as("a", login, |settings| settings.like_consul = like_consul).await;
+            let agent = cluster.agent_as("a", login, |_| {}).await;
             register(&agent, with_ttl("1")).await;
             agent.get("/v1/catalog/nodes").await.ok();
             agent.get("/v1/kv/config/missing/?recurse").await;
@@ -133,15 +133,10 @@ fn a_normal_restart_serves_nothing_old_and_keeps_the_copy_current() {
 
 #[test]
 fn own_instances_are_current_with_or_without_a_copy_and_reach_the_cluster_later() {
-    for (has_copy, like_consul) in [(true, false), (false, false), (true, true), (false, true)] {
+    for has_copy in [true, false] {
         simulate(async move || {
             let cluster = TestCluster::start(1).await;
-            let agent = cluster
-                .agent_with("a", |settings| {
-                    settings.ttl = HOUR;
-                    settings.like_consul = like_consul;
-                })
-                .await;
+            let agent = cluster.agent_with("a", |settings| settings.ttl = HOUR).await;
             for id in ["fails", "leaves", "recovers"] {
                 register(&agent, with_ttl(id)).await;
             }
@@ -182,7 +177,7 @@ fn own_instances_are_current_with_or_without_a_copy_and_reach_the_cluster_later(
 fn the_own_node_has_its_current_checks_and_never_looks_failed() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = cluster.agent_with("a", |settings| settings.like_consul = true).await;
+        let agent = cluster.agent("a").await;
         register(&agent, with_ttl("1")).await;
         agent.put("/v1/agent/check/register", json!({"Name": "disk", "TTL": "1h"})).await.ok();
         sleep(SAVE_TIME).await;
@@ -211,7 +206,7 @@ fn catching_up_after_the_leases_have_expired_wakes_only_the_queries_for_real_cha
     for restarts in [false, true] {
         simulate(async move || {
             let cluster = TestCluster::start(1).await;
-            let agent = cluster.agent("a").await;
+            let agent = cluster.agent_with("a", |settings| settings.grace = 30 * SECOND).await;
             register(&agent, with_ttl("1")).await;
             let shop = fill(&cluster, &agent).await;
             cluster.partition("a");
@@ -227,8 +222,10 @@ fn catching_up_after_the_leases_have_expired_wakes_only_the_queries_for_real_cha
             let mode = agent.block("/v1/kv/config/shop/mode?raw").await;
             let healed = Instant::now();
             cluster.heal("a");
-            assert_eq!((db.reply().await.json(), mode.reply().await.text()), (json!([]), "lavish".into()));
+            assert!(db.reply().await.text().contains("Unconfirmed"));
+            assert_eq!(mode.reply().await.text(), "lavish");
             assert!(healed.elapsed() < 15 * SECOND);
+            assert_eq!(agent.block(DB).await.reply().await.json(), json!([]));
             assert_eq!(web.reply().await.header("X-Consul-KnownLeader"), Some("true"));
             assert!(healed.elapsed() > 55 * SECOND);
             assert_eq!(keys(&cluster, "/services/web/").await.len(), 1);
@@ -375,68 +372,54 @@ fn a_damaged_file_and_a_failing_write_only_cause_warnings() {
 
 #[test]
 fn max_stale_limits_the_age_of_services() {
-    for like_consul in [false, true] {
-        simulate(async move || {
-            let cluster = TestCluster::start(1).await;
-            let agent = cluster
-                .agent_with("a", |settings| {
-                    settings.like_consul = like_consul;
-                    settings.max_stale = Some(40 * SECOND);
-                })
-                .await;
-            fill(&cluster, &agent).await;
-            let check = async |query: &str, without_flag: u16, with_flag: u16| {
-                let status = agent.get(&format!("{DB}?{query}")).await.status;
-                assert_eq!(status, if like_consul { with_flag } else { without_flag }, "{query}");
-            };
-            check("max_stale=1ms", 200, 200).await;
-            check("max_stale=soon", 200, 400).await;
-            check("max_stale=1s&consistent", 200, 400).await;
-            cluster.refuse("a");
-            sleep(25 * SECOND).await;
-            check("max_stale=20s", 200, 500).await;
-            check("max_stale=0s", 200, 200).await;
-            sleep(25 * SECOND).await;
-            check("max_stale=1h", 500, 200).await;
-            check("stale", 200, 200).await;
-            assert_eq!(statuses(&agent).await, [500, 200]);
-        });
-    }
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent_with("a", |settings| settings.max_stale = Some(40 * SECOND)).await;
+        fill(&cluster, &agent).await;
+        let check = async |query: &str, expected: u16| {
+            let status = agent.get(&format!("{DB}?{query}")).await.status;
+            assert_eq!(status, expected, "{query}");
+        };
+        check("max_stale=1ms", 200).await;
+        check("max_stale=soon", 400).await;
+        check("max_stale=1s&consistent", 400).await;
+        cluster.refuse("a");
+        sleep(25 * SECOND).await;
+        check("max_stale=20s", 500).await;
+        check("max_stale=0s", 200).await;
+        sleep(25 * SECOND).await;
+        check("max_stale=1h", 200).await;
+        check("stale", 200).await;
+        assert_eq!(statuses(&agent).await, [500, 200]);
+    });
 }
 
 #[test]
 fn a_start_with_the_cluster_never_takes_back_the_changes_of_an_outage() {
-    for like_consul in [false, true] {
-        simulate(async move || {
-            let cluster = TestCluster::start(1).await;
-            let agent = cluster
-                .agent_with("a", |settings| {
-                    settings.ttl = HOUR;
-                    settings.like_consul = like_consul;
-                })
-                .await;
-            for id in ["fails", "leaves"] {
-                register(&agent, with_ttl(id)).await;
-            }
-            cluster.refuse("a");
-            sleep(15 * SECOND).await;
-            register(&agent, with_ttl("new")).await;
-            for path in ["check/fail/service:fails", "service/deregister/leaves"] {
-                agent.put(&format!("/v1/agent/{path}"), json!({})).await.ok();
-            }
-            assert!(agent.state_file("outage").exists());
-            cluster.kill("a");
-            cluster.heal("a");
-            cluster.slow_disk("m1", SECOND / 4);
-            restart(&cluster, &agent).await;
-            for _ in 0..200 {
-                assert_eq!(ids(&agent, "web?passing").await, ["new"]);
-                sleep(SECOND / 10).await;
-            }
-            assert_eq!(ids(&agent, "web?passing&consistent").await, ["new"]);
-            assert!(!agent.state_file("outage").exists());
-        });
-    }
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent_with("a", |settings| settings.ttl = HOUR).await;
+        for id in ["fails", "leaves"] {
+            register(&agent, with_ttl(id)).await;
+        }
+        cluster.refuse("a");
+        sleep(15 * SECOND).await;
+        register(&agent, with_ttl("new")).await;
+        for path in ["check/fail/service:fails", "service/deregister/leaves"] {
+            agent.put(&format!("/v1/agent/{path}"), json!({})).await.ok();
+        }
+        assert!(agent.state_file("outage").exists());
+        cluster.kill("a");
+        cluster.heal("a");
+        cluster.slow_disk("m1", SECOND / 4);
+        restart(&cluster, &agent).await;
+        for _ in 0..200 {
+            assert_eq!(ids(&agent, "web?passing").await, ["new"]);
+            sleep(SECOND / 10).await;
+        }
+        assert_eq!(ids(&agent, "web?passing&consistent").await, ["new"]);
+        assert!(!agent.state_file("outage").exists());
+    });
 }
 
 #[test]
@@ -470,21 +453,19 @@ fn a_new_cluster_refills_the_copy_without_requests_and_only_under_its_own_identi
 }
 
 #[test]
-fn consistent_reads_of_nodes_survive_an_outage_only_without_the_flag_and_a_restart() {
+fn consistent_reads_of_nodes_fail_during_an_outage() {
     const NODES: &str = "/v1/catalog/nodes?consistent";
-    for (like_consul, status) in [(false, 200), (true, 503)] {
-        simulate(async move || {
-            let cluster = TestCluster::start(1).await;
-            let agent = cluster.agent_with("a", |settings| settings.like_consul = like_consul).await;
-            agent.get(NODES).await.ok();
-            sleep(SAVE_TIME).await;
-            cluster.partition("a");
-            for _ in 0..2 {
-                assert_eq!(agent.get(NODES).await.status, status);
-                sleep(15 * SECOND).await;
-            }
-            restart(&cluster, &agent).await;
-            assert_eq!(agent.get(NODES).await.status, 503);
-        });
-    }
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        agent.get(NODES).await.ok();
+        sleep(SAVE_TIME).await;
+        cluster.partition("a");
+        for _ in 0..2 {
+            assert_eq!(agent.get(NODES).await.status, 500);
+            sleep(15 * SECOND).await;
+        }
+        restart(&cluster, &agent).await;
+        assert_eq!(agent.get(NODES).await.status, 500);
+    });
 }

@@ -1,4 +1,4 @@
-//! Filters, and what `--like-consul` changes in lists. compat/programs/test_catalog_reads.py compares the answers with Consul's.
+//! Filters, and the rows of lists. compat/programs/test_catalog_reads.py compares the answers with Consul's.
 
 use serde_json::{Value, json};
 use tenure_agent::services;
@@ -8,9 +8,8 @@ use tenure_testkit::{TestAgent, TestCluster, eventually, simulate};
 use super::{HOUR, SECOND, ids, register, wait_for_ids, with_ttl};
 
 /// The agent has the metadata `rack=HOST`.
-async fn start(cluster: &TestCluster, host: &str, like_consul: bool) -> TestAgent {
+async fn start(cluster: &TestCluster, host: &str) -> TestAgent {
     let agent = cluster.agent_with(host, |settings| {
-        settings.like_consul = like_consul;
         settings.ttl = 10 * SECOND;
         settings.node_meta.insert("rack".to_owned(), host.to_owned());
     });
@@ -32,8 +31,8 @@ async fn wait_for(agent: &TestAgent, path: &str, pointer: &str, expected: Value)
 fn selections_neither_use_nor_fill_the_cache() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let a = start(&cluster, "a", false).await;
-        let b = start(&cluster, "b", false).await;
+        let a = start(&cluster, "a").await;
+        let b = start(&cluster, "b").await;
         register(&a, with_ttl("1")).await;
         register(&b, with_ttl("2")).await;
         wait_for_ids(&a, "web?filter=Node.Meta.rack==b", &["2"]).await;
@@ -45,7 +44,7 @@ fn selections_neither_use_nor_fill_the_cache() {
             for query in ["filter=ServicePort==1", "node-meta=rack:c"] {
                 assert_eq!(a.get(&format!("/v1/catalog/services?{query}")).await.json(), json!({}));
             }
-            assert_eq!(a.get("/v1/catalog/services").await.json(), json!({"web": []}));
+            assert_eq!(a.get("/v1/catalog/services").await.json(), json!({"consul": [], "web": []}));
         }
         wait_for(&a, "agent/members?filter=Name!=a", "/Name", json!(["b"])).await;
         a.delete("/v1/kv/?recurse&filter=a").await.fails(400, "not supported on this route");
@@ -62,7 +61,7 @@ fn selections_neither_use_nor_fill_the_cache() {
 fn a_change_of_a_node_reaches_cached_responses() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let a = start(&cluster, "a", false).await;
+        let a = start(&cluster, "a").await;
         let node = |rack| json!({"Node": "x", "Address": "10.0.0.1", "NodeMeta": {"rack": rack}, "Service": {"Service": "db"}});
         a.put("/v1/catalog/register", node("1")).await.ok();
         let waiting = a.block("/v1/health/service/db").await;
@@ -94,31 +93,22 @@ fn callers_cannot_select_by_data_that_they_may_not_see() {
         ] {
             agent.get(&format!("/v1/{path}")).await.fails(403, "token");
         }
-        wait_for(&agent, "health/service/web?filter=Service.ID==1", "/Service/Meta", json!([{}])).await;
-        wait_for(&agent, "catalog/nodes?filter=Node==a", "/Meta", json!([{}])).await;
     });
 }
 
 #[test]
-fn only_agents_with_the_flag_show_identities_and_empty_addresses() {
+fn rows_show_the_identity_of_the_node_and_empty_addresses() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let with = start(&cluster, "a", true).await;
-        let without = start(&cluster, "b", false).await;
+        let agent = start(&cluster, "a").await;
         for (id, address) in [("1", ""), ("2", "127.0.0.1"), ("3", "::1")] {
-            register(&with, json!({"Name": "web", "ID": id, "Address": address})).await;
+            register(&agent, json!({"Name": "web", "ID": id, "Address": address})).await;
         }
         let path = "health/service/web";
-        let id = &with.get("/v1/agent/self").await.json()["Config"]["NodeID"];
-        wait_for(&with, path, "/Node/ID", json!([id, id, id])).await;
-        wait_for(&with, path, "/Node/Address", json!(vec!["127.0.0.1"; 3])).await;
-        wait_for(&with, path, "/Service/Address", json!(["", "127.0.0.1", "::1"])).await;
-        wait_for(&without, path, "/Node/ID", json!(["", "", ""])).await;
-        for pointer in ["/Node/Address", "/Service/Address"] {
-            wait_for(&without, path, pointer, json!(["127.0.0.1", "127.0.0.1", "::1"])).await;
-        }
-        assert!(!without.get(&format!("/v1/{path}")).await.text().contains("Index"));
-        assert!(ids(&without, "consul").await.is_empty());
+        let id = &agent.get("/v1/agent/self").await.json()["Config"]["NodeID"];
+        wait_for(&agent, path, "/Node/ID", json!([id, id, id])).await;
+        wait_for(&agent, path, "/Node/Address", json!(vec!["127.0.0.1"; 3])).await;
+        wait_for(&agent, path, "/Service/Address", json!(["", "127.0.0.1", "::1"])).await;
     });
 }
 
@@ -126,10 +116,9 @@ fn only_agents_with_the_flag_show_identities_and_empty_addresses() {
 fn a_dead_node_is_critical_as_soon_as_one_kind_of_its_leases_runs_out() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let a = start(&cluster, "a", true).await;
-        start(&cluster, "b", true).await;
+        let a = start(&cluster, "a").await;
+        start(&cluster, "b").await;
         let c = cluster.agent_with("c", |settings| {
-            settings.like_consul = true;
             settings.ttl = HOUR;
             settings.critical_after = Some(10 * SECOND);
         });
@@ -165,7 +154,7 @@ fn a_dead_node_is_critical_as_soon_as_one_kind_of_its_leases_runs_out() {
 fn the_service_consul_has_the_members_that_answer() {
     simulate(async || {
         let cluster = TestCluster::start(3).await;
-        let a = start(&cluster, "a", true).await;
+        let a = start(&cluster, "a").await;
         let path = "health/service/consul?passing";
         wait_for(&a, path, "/Node/Node", json!(cluster.members())).await;
         assert_eq!(a.get("/v1/catalog/services").await.json(), json!({"consul": []}));
@@ -203,7 +192,7 @@ fn an_agent_does_not_select_by_metadata_that_it_may_not_read() {
 fn a_large_pattern_is_refused_for_a_long_text() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let a = start(&cluster, "a", false).await;
+        let a = start(&cluster, "a").await;
         let node = json!({"Node": "x", "Address": "10.0.0.1", "Service": {"Service": "db"}, "NodeMeta": {"long": "a".repeat(20_000)}});
         a.put("/v1/catalog/register", node).await.ok();
         a.get("/v1/health/service/db?filter=Node.Meta.long+matches+%60b%7B900%7D%60")

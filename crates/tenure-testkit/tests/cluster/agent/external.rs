@@ -98,7 +98,7 @@ fn written_checks_decide_the_health_in_the_next_read() {
 fn a_monitor_reads_the_definition_and_reports_in_a_transaction() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = cluster.agent_with("a", |settings| settings.like_consul = true).await;
+        let agent = cluster.agent("a").await;
         for service_id in ["1", ""] {
             let mut body = web("ext", "1");
             let definition = json!({"tcp": "db:80", "Header": null, "Interval": "1m30s", "Timeout": 500_000_000, "TTL": "0s"});

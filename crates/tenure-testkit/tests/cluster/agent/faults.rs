@@ -35,7 +35,7 @@ fn the_instances_of_a_dead_agent_become_critical_and_return_unless_they_were_der
         cluster.kill("a");
         wait_for_ids(&other, "web?passing", &[]).await;
         assert_eq!(other.get("/v1/health/service/web").await.json()[0]["Checks"][0]["Status"], "critical");
-        other.put("/v1/agent/service/deregister/web/2", json!({})).await.ok();
+        other.put("/v1/agent/service/deregister/web/2@a", json!({})).await.ok();
         let lease = LeaseId(keys(&cluster, "/services/web/").await[1].lease);
         cluster.admin().revoke(lease).await.unwrap();
         fs::write(agent.state_file("instances/damaged.json"), "{").expect("a file");
@@ -78,7 +78,7 @@ fn during_an_outage_reads_come_from_the_last_copy_and_registrations_wait() {
             assert_eq!(old.json().as_array().map(Vec::len), Some(1));
         }
         assert_ne!(agent.get("/api/v1/config/shop").await.ok().header("Tenure-Age-Ms"), Some("0"));
-        agent.get("/v1/health/service/web?consistent").await.fails(503, "cannot connect");
+        agent.get("/v1/health/service/web?consistent").await.fails(500, "cannot connect");
         assert_eq!((agent.get("/health").await.status, agent.get("/livez").await.status), (503, 200));
 
         cluster.restart("m1");

@@ -233,10 +233,10 @@ fn a_change_of_a_node_wakes_only_the_services_on_it() {
 }
 
 #[test]
-fn agents_like_consul_agree_after_the_death_of_a_machine() {
+fn agents_agree_after_the_death_of_a_machine() {
     simulate(async || {
         let cluster = TestCluster::start(3).await;
-        let agent = async |host| cluster.agent_with(host, |settings| settings.like_consul = true).await;
+        let agent = async |host| cluster.agent(host).await;
         let a = agent("a").await;
         let dying = agent("dying").await;
         for id in 0..20 {
@@ -300,12 +300,12 @@ fn a_start_without_the_cluster_continues_from_the_saved_indexes() {
 }
 
 #[test]
-fn a_user_with_one_service_has_the_same_index_while_there_are_no_nodes() {
+fn a_user_with_one_service_has_the_same_index_if_it_may_read_the_nodes() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         put(&cluster, "/services/web/1").await;
-        let ann = cluster.add_user("ann", services::key_ranges(Some("web")).unwrap()).await;
-        let a = cluster.agent_as("a", ann, |_| {}).await;
+        let keys = [services::key_ranges(Some("web")).unwrap(), vec![services::node_key_ranges("a").1]];
+        let a = cluster.agent_as("a", cluster.add_user("ann", keys.concat()).await, |_| {}).await;
         let b = cluster.agent_as("b", Login::password("root", "root"), |_| {}).await;
         sleep(SECOND).await;
         assert_eq!(a.get(WEB).await.index(), b.get(WEB).await.index());
@@ -338,7 +338,7 @@ fn a_client_misses_no_change_at_an_agent_that_may_not_read_nodes() {
 fn agents_agree_after_one_has_seen_a_member_fail() {
     simulate(async || {
         let cluster = TestCluster::start(3).await;
-        let a = cluster.agent_with("a", |settings| settings.like_consul = true).await;
+        let a = cluster.agent("a").await;
         let b = cluster.agent("b").await;
         sleep(10 * SECOND).await;
         let path = "/v1/health/service/consul";

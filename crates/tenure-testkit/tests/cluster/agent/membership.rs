@@ -14,13 +14,8 @@ use super::{HOUR, SECOND, all_are, ids, keys, register, wait_for_ids, wait_for_l
 
 const REFUSED: &str = "already runs as the node";
 
-fn like_consul(settings: &mut Settings) {
-    settings.like_consul = true;
-}
-
 /// The node `a`, whose lease outlasts each test.
 fn node_a(settings: &mut Settings) {
-    settings.like_consul = true;
     settings.node = Some("a".to_owned());
     settings.ttl = HOUR;
     settings.critical_after = Some(20 * SECOND);
@@ -79,7 +74,7 @@ async fn values(cluster: &TestCluster) -> Vec<Value> {
 fn the_values_of_a_dead_agent_say_critical_until_it_returns() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let one = cluster.agent_with("a", like_consul).await;
+        let one = cluster.agent("a").await;
         let other = cluster.agent("b").await;
         for count in 0..3 {
             let checks = vec![json!({"TTL": "1h", "Status": "passing"}); count];
@@ -110,10 +105,10 @@ fn the_values_of_a_dead_agent_say_critical_until_it_returns() {
 }
 
 #[test]
-fn a_dead_node_is_a_problem_only_if_it_had_the_flag() {
+fn a_dead_node_is_a_problem_until_it_is_removed() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        cluster.agent_with("a", like_consul).await;
+        cluster.agent("a").await;
         let plain = cluster.agent_with("b", |settings| settings.grace = HOUR).await;
         register(&plain, with_ttl("web-1")).await;
         let other = cluster.agent("c").await;
@@ -121,7 +116,7 @@ fn a_dead_node_is_a_problem_only_if_it_had_the_flag() {
         let console = cluster.agent_with("d", |settings| settings.instance_count_max = 0).await;
         cluster.kill("a");
         cluster.kill("b");
-        for count in [1, 0] {
+        for count in [2, 1] {
             sleep(60 * SECOND).await;
             for agent in [&other, &console] {
                 let report = agent.get("/api/v1/problems").await.json().to_string();
@@ -129,7 +124,11 @@ fn a_dead_node_is_a_problem_only_if_it_had_the_flag() {
             }
             put(&other, "/v1/agent/force-leave/a").await;
         }
-        assert_eq!(values(&cluster).await[0]["health"], "healthy", "only the flag lets others mark it");
+        assert_eq!(
+            values(&cluster).await[0]["health"],
+            "healthy",
+            "its grace period is too short for a mark"
+        );
     });
 }
 
@@ -137,11 +136,11 @@ fn a_dead_node_is_a_problem_only_if_it_had_the_flag() {
 fn a_renamed_clone_does_not_keep_the_original_healthy() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let original = cluster.agent_with("a", like_consul).await;
+        let original = cluster.agent("a").await;
         register(&original, with_ttl("web-1")).await;
         copy_instances(&original, "b");
         fs::copy(original.state_file("node-id"), "b.agent/node-id").unwrap();
-        cluster.agent_with("b", like_consul).await;
+        cluster.agent("b").await;
         wait_for_log(&cluster, "b", "another node has this agent's ID").await;
         cluster.kill("a");
         sleep(15 * SECOND).await;
@@ -153,8 +152,8 @@ fn a_renamed_clone_does_not_keep_the_original_healthy() {
 fn a_dead_node_stays_failed_until_it_returns_or_is_reaped() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let one = cluster.agent_with("a", like_consul).await;
-        let other = cluster.agent_with("b", like_consul).await;
+        let one = cluster.agent("a").await;
+        let other = cluster.agent("b").await;
         let config = one.get("/v1/agent/self").await.json()["Config"].clone();
         assert_eq!((&config["Version"], config["NodeID"].as_str().unwrap().len()), (&json!("1.22.0"), 36));
         register(&one, with_ttl("web-1")).await;
@@ -191,6 +190,7 @@ fn critical_after_applies_to_resumed_instances_and_changes_no_other_time() {
             settings.node = None;
             settings.state_dir = old.state_file("");
             settings.ttl = 100 * SECOND;
+            settings.grace = 30 * SECOND;
             settings.critical_after = Some(10 * SECOND);
         });
         sleep(2 * SECOND).await;
@@ -231,21 +231,15 @@ fn a_longer_ttl_applies_to_the_node_and_interrupts_nothing() {
 fn a_shorter_ttl_applies_to_instances_and_to_a_node_without_sessions() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let other = cluster.agent_with("b", like_consul).await;
+        let other = cluster.agent("b").await;
         for (name, restarted, has_session) in [("x", "new-x", false), ("y", "new-y", true)] {
-            let old = cluster
-                .agent_with(name, |settings| {
-                    like_consul(settings);
-                    settings.ttl = HOUR;
-                })
-                .await;
+            let old = cluster.agent_with(name, |settings| settings.ttl = HOUR).await;
             register(&old, with_ttl("web-1")).await;
             if has_session {
                 put(&old, "/v1/session/create").await;
             }
             cluster.kill(name);
             launch(&cluster, restarted, |settings| {
-                like_consul(settings);
                 settings.node = None;
                 settings.state_dir = old.state_file("");
                 settings.ttl = 10 * SECOND;
@@ -381,7 +375,7 @@ fn an_agent_without_its_directory_replaces_a_silent_one() {
 fn an_agent_that_cannot_join_keeps_its_instances() {
     simulate(async || {
         let cluster = TestCluster::start_with(1, &[SMALL_QUOTA]).await;
-        register(&cluster.agent_with("a", like_consul).await, with_ttl("web-1")).await;
+        register(&cluster.agent("a").await, with_ttl("web-1")).await;
         cluster.fill_store().await;
         cluster.kill("a");
         sleep(15 * SECOND).await;
@@ -397,7 +391,7 @@ fn agents_with_limited_users_register_and_survive_force_leave() {
         let mut agents = Vec::new();
         for (name, prefix) in [("a", "/consul/"), ("b", "/consul/nodes/"), ("c", "/other/")] {
             let keys = [services::key_ranges(None).unwrap(), vec![KeyRange::prefix(prefix)]].concat();
-            let agent = cluster.agent_as(name, cluster.add_user(name, keys).await, like_consul).await;
+            let agent = cluster.agent_as(name, cluster.add_user(name, keys).await, |_| {}).await;
             register(&agent, with_ttl(name)).await;
             agents.push(agent);
         }
@@ -416,8 +410,8 @@ fn agents_with_limited_users_register_and_survive_force_leave() {
 fn a_node_that_has_left_can_return_with_its_instances() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let one = cluster.agent_with("a", like_consul).await;
-        let other = cluster.agent_with("b", like_consul).await;
+        let one = cluster.agent("a").await;
+        let other = cluster.agent("b").await;
         register(&one, with_ttl("web-1")).await;
         put(&one, "/v1/session/create").await;
         put(&one, "/v1/agent/leave").await;

@@ -1,39 +1,32 @@
-//! What the agent accepts in registrations and service files, and what `--like-consul` changes about them.
+//! What the agent accepts in registrations and service files.
 
 use std::fs;
 
 use serde_json::{Value, json};
+use tenure_agent::services::{CheckSpec, Service, Services};
 use tenure_testkit::{TestAgent, TestCluster, simulate};
 use tokio::time::sleep;
 
-use super::{SECOND, ids, instances, keys, register, wait_for_ids, with_ttl};
-
-async fn like_consul(cluster: &TestCluster, host: &str) -> TestAgent {
-    cluster.agent_with(host, |settings| settings.like_consul = true).await
-}
+use super::{HOUR, SECOND, ids, instances, keys, register, wait_for_ids, with_ttl};
 
 async fn own_check(agent: &TestAgent, id: &str) -> Value {
     agent.get("/v1/agent/checks").await.json()[id].clone()
 }
 
 #[test]
-fn only_an_agent_without_the_flag_deregisters_other_agents_instances_and_does_so_repeatedly() {
+fn an_instance_of_another_agent_is_deregistered_only_with_its_node() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let owner = cluster.agent("a").await;
-        let plain = cluster.agent("b").await;
-        let flagged = like_consul(&cluster, "c").await;
-        for _ in 0..2 {
+        let other = cluster.agent("b").await;
+        let deregister = async |id| other.put(&format!("/v1/agent/service/deregister/{id}"), json!({})).await;
+        for full_name in ["1@a", "web/1@a"] {
             register(&owner, with_ttl("1")).await;
-            wait_for_ids(&flagged, "web", &["1"]).await;
-            for id in ["1", "1@a", "web/1@a"] {
-                flagged
-                    .put(&format!("/v1/agent/service/deregister/{id}"), json!({}))
-                    .await
-                    .fails(404, "Unknown service ID");
+            wait_for_ids(&other, "web", &["1"]).await;
+            for id in ["1", "web/1", "1@b"] {
+                deregister(id).await.fails(404, "Unknown service ID");
             }
-            wait_for_ids(&plain, "web", &["1"]).await;
-            plain.put("/v1/agent/service/deregister/1", json!({})).await.ok();
+            deregister(full_name).await.ok();
             sleep(10 * SECOND).await;
             assert!(ids(&owner, "web").await.is_empty());
         }
@@ -41,29 +34,111 @@ fn only_an_agent_without_the_flag_deregisters_other_agents_instances_and_does_so
 }
 
 #[test]
-fn the_flag_decides_the_first_status_the_size_of_the_output_and_the_earliest_removal() {
-    for (has_flag, status, output) in [(false, "critical", "0123456789"), (true, "warning", "01234…")] {
-        simulate(async move || {
-            let cluster = TestCluster::start(1).await;
-            let agent = cluster.agent_with("a", |settings| settings.like_consul = has_flag).await;
-            let check = json!({"TTL": "1h", "Status": "warning", "OutputMaxSize": 8, "DeregisterCriticalServiceAfter": "10s"});
-            register(&agent, json!({"Name": "web", "Check": check})).await;
-            assert_eq!(own_check(&agent, "service:web").await["Status"], status);
-            agent.put("/v1/agent/check/fail/service:web?note=0123456789", json!({})).await.ok();
-            assert_eq!(own_check(&agent, "service:web").await["Output"], output);
-            sleep(55 * SECOND).await;
-            assert_eq!(ids(&agent, "web").await.len(), usize::from(has_flag));
-            sleep(10 * SECOND).await;
-            assert!(ids(&agent, "web").await.is_empty());
-        });
-    }
+fn a_check_has_its_first_status_the_size_of_its_output_and_its_time_of_removal() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let check = json!({"TTL": "1h", "Status": "warning", "OutputMaxSize": 8, "DeregisterCriticalServiceAfter": "10s"});
+        register(&agent, json!({"Name": "web", "Check": check})).await;
+        assert_eq!(own_check(&agent, "service:web").await["Status"], "warning");
+        agent.put("/v1/agent/check/fail/service:web?note=0123456789", json!({})).await.ok();
+        assert_eq!(own_check(&agent, "service:web").await["Output"], "01234…");
+        sleep(9 * SECOND).await;
+        assert_eq!(ids(&agent, "web").await, ["web"]);
+        sleep(2 * SECOND).await;
+        assert!(ids(&agent, "web").await.is_empty());
+    });
 }
 
 #[test]
-fn with_the_flag_a_check_that_is_added_again_keeps_its_status() {
+fn a_dead_agent_with_a_long_ttl_does_not_keep_a_ttl_check_passing() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = like_consul(&cluster, "a").await;
+        let owner = cluster.agent_with("a", |settings| settings.ttl = HOUR).await;
+        register(&owner, json!({"Name": "web", "ID": "1", "Check": {"TTL": "20s", "Status": "passing"}}))
+            .await;
+        register(&owner, json!({"Name": "web", "ID": "2"})).await;
+        cluster.kill("a");
+        sleep(21 * SECOND).await;
+        assert_eq!(ids(&cluster.agent("b").await, "web?passing").await, ["2"]);
+    });
+}
+
+#[test]
+fn each_check_of_a_library_has_a_name_and_its_own_status() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let checks = [CheckSpec::reports(HOUR), CheckSpec::tcp("127.0.0.1:1").unwrap()];
+        let service = Service { id: Some("1".into()), ..Service::new("web", "127.0.0.1") };
+        let registration = Services::new(cluster.admin()).register_with(service, checks).unwrap();
+        registration.report(Ok("fine"));
+        sleep(SECOND).await;
+        let checks = agent.get("/v1/health/checks/web").await.json();
+        let brief = |at: usize| json!(["Name", "Status"].map(|name| &checks[at][name]));
+        assert_eq!(
+            [0, 1].map(brief),
+            [json!(["Check 1 (ttl)", "passing"]), json!(["Check 2 (tcp)", "critical"])]
+        );
+        assert_eq!(checks[0]["Output"], "fine");
+    });
+}
+
+#[test]
+fn a_session_of_an_external_node_ends_with_its_check_or_its_node() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let [_first, agent] = [cluster.agent("a").await, cluster.agent("b").await];
+        let report = async |status| {
+            let node = json!({"Node": "printer", "Address": "192.0.2.9", "Check": {"CheckID": "online", "Status": status}});
+            agent.put("/v1/catalog/register", node).await.ok();
+        };
+        let create = async |checks| {
+            agent.put("/v1/session/create", json!({"Node": "printer", "NodeChecks": checks})).await
+        };
+        let count = async || {
+            sleep(SECOND).await;
+            agent.get("/v1/session/list").await.json().as_array().unwrap().len()
+        };
+        report("passing").await;
+        create(json!(["serfHealth"])).await.fails(500, "Missing check 'serfHealth' registration");
+        create(json!(["online"])).await.ok();
+        create(json!([])).await.ok();
+        assert_eq!(count().await, 2);
+        report("critical").await;
+        assert_eq!(count().await, 1);
+        create(json!(["online"])).await.fails(500, "is in critical state");
+        agent.put("/v1/catalog/deregister", json!({"Node": "printer"})).await.ok();
+        assert_eq!(count().await, 0);
+    });
+}
+
+#[test]
+fn a_stopping_agent_answers_its_running_requests() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let blocked = agent.block("/v1/health/service/web").await;
+        let member = cluster.leader().await;
+        cluster.pause(member);
+        let stop = async {
+            sleep(SECOND / 4).await;
+            tokio::join!(agent.stop(), async {
+                sleep(SECOND / 4).await;
+                cluster.resume(member);
+            });
+        };
+        let (written, ()) = tokio::join!(agent.put("/v1/kv/k", json!(1)), stop);
+        assert_eq!(written.json(), true);
+        assert_eq!(blocked.reply().await.status, 200);
+    });
+}
+
+#[test]
+fn a_check_that_is_added_again_keeps_its_status() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
         for status in ["passing", "critical"] {
             agent
                 .put("/v1/agent/check/register", json!({"Name": "disk", "TTL": "1h", "Status": status}))
@@ -78,15 +153,20 @@ fn with_the_flag_a_check_that_is_added_again_keeps_its_status() {
 fn an_instance_is_listed_as_it_was_sent_and_libraries_get_an_address_and_a_port() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = like_consul(&cluster, "a").await;
+        let agent = cluster.agent("a").await;
+        let locality = json!({"Region": "north", "Zone": "north-2"});
         let ports = json!([{"Name": "grpc", "Port": 90, "Default": false}, {"Name": "http", "Port": 80, "Default": true}]);
-        register(&agent, json!({"Name": "web", "Ports": ports, "EnableTagOverride": true})).await;
+        register(
+            &agent,
+            json!({"Name": "web", "Ports": ports, "EnableTagOverride": true, "Locality": locality}),
+        )
+        .await;
         register(&agent, json!({"Name": "db", "SocketPath": "/run/db"})).await;
         register(&agent, json!({"Name": "queue", "Address": "amqp://queue.test:5672/"})).await;
         let own = agent.get("/v1/agent/services").await.json();
         assert_eq!(
-            json!(["Address", "Ports", "EnableTagOverride"].map(|name| &own["web"][name])),
-            json!(["", ports, true])
+            json!(["Address", "Ports", "EnableTagOverride", "Locality"].map(|name| &own["web"][name])),
+            json!(["", ports, true, locality])
         );
         assert_eq!(
             [&own["db"]["SocketPath"], &own["queue"]["Address"]],

@@ -59,7 +59,10 @@ fn a_separate_check_counts_survives_a_restart_and_is_listed_by_every_agent() {
         };
         eventually("the other agent lists both checks", async || listed("web").await == expected).await;
         assert_eq!(listed("WEB?consistent").await, expected);
-        assert_eq!(instances(&cluster).await[0]["meta"], json!({}));
+        assert_eq!(
+            instances(&cluster).await[0]["meta"],
+            json!({"consul-details": r#"{"uses_node_address":true}"#})
+        );
 
         cluster.restart("a");
         agent.wait_until_healthy().await;

@@ -2,14 +2,17 @@
 
 use serde_json::json;
 use tenure_testkit::{TestCluster, simulate};
+use tokio::time::sleep;
 
-use super::{register, wait_for_ids, with_ttl};
+use super::{SECOND, register, with_ttl};
 
 #[test]
 fn a_change_ends_only_the_blocked_queries_for_its_service() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let agent = cluster.agent("a").await;
+        // Its node joins in this time.
+        sleep(SECOND).await;
         let web = agent.block("/v1/health/service/web?passing").await;
         let db = agent.block("/v1/health/service/db").await;
         let names = agent.block("/v1/catalog/services").await;
@@ -18,7 +21,7 @@ fn a_change_ends_only_the_blocked_queries_for_its_service() {
         register(&agent, with_ttl("1")).await;
         assert_eq!(
             (web.reply().await.json()[0]["Service"]["ID"].clone(), names.reply().await.json()),
-            (json!("1"), json!({"web": []}))
+            (json!("1"), json!({"consul": [], "web": []}))
         );
         assert_eq!(events.event().await[0]["id"], "1@a");
 
@@ -32,40 +35,11 @@ fn a_change_ends_only_the_blocked_queries_for_its_service() {
         // Had these been woken before, they would not show `db`.
         register(&agent, json!({"Name": "db"})).await;
         assert_eq!(db.reply().await.json()[0]["Service"]["ID"], "db");
-        assert_eq!(names.reply().await.json(), json!({"db": [], "web": []}));
+        assert_eq!(names.reply().await.json(), json!({"consul": [], "db": [], "web": []}));
 
         let index = agent.get("/v1/health/service/db").await.index();
         assert_eq!(agent.get(&format!("/v1/health/service/db?index={index}&wait=10ms")).await.index(), index);
         // An index of another agent must not block.
         assert_eq!(agent.get(&format!("/v1/health/service/db?index={}", u64::MAX)).await.index(), index);
-    });
-}
-
-#[test]
-fn an_agent_never_looks_elsewhere_for_an_id_that_it_has_refused_or_removed() {
-    simulate(async || {
-        let cluster = TestCluster::start(1).await;
-        let a = cluster.agent("a").await;
-        let b = cluster.agent("b").await;
-        let all = ["invalid", "large", "removed"];
-        for id in all {
-            register(&b, with_ttl(id)).await;
-        }
-        a.put("/v1/agent/service/register", json!({"Name": "invalid", "Port": -1})).await.fails(400, "Port");
-        a.put("/v1/agent/service/register", json!({"Name": "large", "Tags": ["a".repeat(600_000)]}))
-            .await
-            .fails(413, "512 KiB");
-        register(&a, with_ttl("removed")).await;
-        a.put("/v1/agent/service/deregister/removed", json!({})).await.ok();
-        cluster.restart("a");
-        a.wait_until_healthy().await;
-        wait_for_ids(&a, "web", &all).await;
-        for id in all {
-            a.put(&format!("/v1/agent/service/deregister/{id}"), json!({}))
-                .await
-                .fails(404, "Unknown service ID");
-        }
-        a.put("/v1/agent/service/deregister/removed@b", json!({})).await.ok();
-        wait_for_ids(&a, "web", &all[..2]).await;
     });
 }

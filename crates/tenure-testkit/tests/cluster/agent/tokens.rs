@@ -8,10 +8,9 @@ use tenure_testkit::{Request, TestAgent, TestCluster, eventually, simulate};
 
 use super::with_ttl;
 
-async fn start(cluster: &TestCluster, like_consul: bool) -> TestAgent {
+async fn start(cluster: &TestCluster) -> TestAgent {
     let agent = cluster.agent_with("a", |settings| {
         settings.requires_tokens = true;
-        settings.like_consul = like_consul;
         for role in [Role::Read, Role::App, Role::Sessions, Role::Kv, Role::Admin] {
             let name = role.to_string();
             fs::write(&name, token(&name)).expect("the directory is writable");
@@ -34,7 +33,7 @@ fn request(agent: &TestAgent, roles: &str, method: &str, path: &str) -> Request 
 fn joined_tokens_register_and_lock_without_being_admin() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = start(&cluster, false).await;
+        let agent = start(&cluster).await;
         let put = |path: &str| request(&agent, "app kv", "PUT", path);
         put("/v1/agent/service/register").json(&with_ttl("1")).send().await.ok();
         let session = put("/v1/session/create").send().await.json();
@@ -61,7 +60,7 @@ fn joined_tokens_register_and_lock_without_being_admin() {
 fn one_bad_part_makes_the_whole_token_unknown() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let agent = start(&cluster, false).await;
+        let agent = start(&cluster).await;
         for bad in [
             token("admin wrong"),
             token("wrong app"),
@@ -76,54 +75,49 @@ fn one_bad_part_makes_the_whole_token_unknown() {
 }
 
 #[test]
-fn only_like_consul_refuses_incomplete_answers() {
-    for like_consul in [false, true] {
-        simulate(async move || {
-            let cluster = TestCluster::start(1).await;
-            let agent = start(&cluster, like_consul).await;
-            for path in ["/v1/agent/service/register", "/v1/kv/config/web/data", "/api/v1/config/shop"] {
-                request(&agent, "admin", "PUT", path).json(&with_ttl("1")).send().await.ok();
+fn an_answer_that_would_be_incomplete_is_refused() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = start(&cluster).await;
+        for path in ["/v1/agent/service/register", "/v1/kv/config/web/data", "/api/v1/config/shop"] {
+            request(&agent, "admin", "PUT", path).json(&with_ttl("1")).send().await.ok();
+        }
+        let get = async |roles: &str, path: &str| {
+            request(&agent, roles, "GET", &format!("/v1/{path}")).send().await
+        };
+        let is_incomplete = async |roles: &str, path: &str| {
+            assert_eq!(get(roles, path).await.status, 403, "{path} as {roles:?}");
+            get("app kv", path).await.ok();
+        };
+        for roles in ["", "kv"] {
+            for path in [
+                "agent/services",
+                "agent/checks",
+                "agent/service/1",
+                "agent/health/service/id/1",
+                "agent/health/service/name/web",
+                "catalog/service/web",
+                "catalog/node/a",
+                "catalog/node-services/a",
+                "health/service/web",
+                "health/checks/web",
+                "health/state/any",
+                "health/node/a",
+            ] {
+                is_incomplete(roles, path).await;
             }
-            let get = async |roles: &str, path: &str| {
-                request(&agent, roles, "GET", &format!("/v1/{path}")).send().await
-            };
-            let is_incomplete = async |roles: &str, path: &str| {
-                assert_eq!(get(roles, path).await.status == 403, like_consul, "{path} as {roles:?}");
-                get("app kv", path).await.ok();
-            };
-            for roles in ["", "kv"] {
-                for path in [
-                    "agent/services",
-                    "agent/checks",
-                    "agent/service/1",
-                    "agent/health/service/id/1",
-                    "agent/health/service/name/web",
-                    "catalog/service/web",
-                    "catalog/node/a",
-                    "catalog/node-services/a",
-                    "health/service/web",
-                    "health/checks/web",
-                    "health/state/any",
-                    "health/node/a",
-                ] {
-                    is_incomplete(roles, path).await;
-                }
-                for path in ["agent/self", "agent/members", "status/peers", "catalog/services"] {
-                    assert_eq!(get(roles, path).await.json(), get("admin", path).await.json(), "{path}");
-                }
+            for path in ["agent/self", "agent/members", "status/peers", "catalog/services"] {
+                assert_eq!(get(roles, path).await.json(), get("admin", path).await.json(), "{path}");
             }
-            for path in ["web/data", "web/data?consistent", "web/?recurse", "shop?recurse", "?keys"] {
-                is_incomplete("app", &format!("kv/config/{path}")).await;
-            }
-            get("app", "kv/config/shop/?recurse").await.ok();
-            assert_eq!(get("app", "kv/config/shop/missing").await.status, 404);
+        }
+        for path in ["web/data", "web/data?consistent", "web/?recurse", "shop?recurse", "?keys"] {
+            is_incomplete("app", &format!("kv/config/{path}")).await;
+        }
+        get("app", "kv/config/shop/?recurse").await.ok();
+        assert_eq!(get("app", "kv/config/shop/missing").await.status, 404);
 
-            request(&agent, "admin", "DELETE", "/api/v1/config/shop").send().await.ok();
-            let status = if like_consul { 403 } else { 404 };
-            eventually("the set is gone", async || {
-                get("app", "kv/config/shop/?recurse").await.status == status
-            })
+        request(&agent, "admin", "DELETE", "/api/v1/config/shop").send().await.ok();
+        eventually("the set is gone", async || get("app", "kv/config/shop/?recurse").await.status == 403)
             .await;
-        });
-    }
+    });
 }

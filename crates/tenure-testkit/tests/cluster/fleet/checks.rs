@@ -23,6 +23,9 @@ pub(super) async fn check_deadlines(machines: Vec<Rc<Machine>>) {
                         Instant::now() - deadline
                     );
                 };
+                // After its own outage, an agent waits for late instances, but not for those that report a failure.
+                let deadline =
+                    if owner.is_online() { deadline } else { deadline.max(observer.recovered_at.get()) };
                 check("application", &observer.listed.borrow(), deadline);
                 if let Some(proxy) = observer.proxy.as_ref().filter(|proxy| proxy.is_served.get()) {
                     check("proxy", &proxy.listed.borrow(), deadline.max(observer.recovered_at.get()));
@@ -36,7 +39,7 @@ pub(super) async fn check_deadlines(machines: Vec<Rc<Machine>>) {
 /// Waits until the agents that are online list exactly the healthy instances, and give the same answers.
 pub(super) async fn wait_for_agreement(machines: &[Rc<Machine>]) {
     let online: Vec<_> = machines.iter().filter(|machine| machine.is_online()).cloned().collect();
-    eventually_within(CATCH_UP_TIME, "the agents agree", async || {
+    eventually_within(2 * CATCH_UP_TIME, "the agents agree", async || {
         // A comparison is expensive.
         sleep(SPREAD_TIME / 2).await;
         online.iter().try_for_each(|observer| compare_list(observer, &observer.listed.borrow(), machines))?;
@@ -67,7 +70,7 @@ fn compare_list(
     }
 }
 
-/// All agents must have the same indexes. Their bodies depend on `--like-consul`.
+/// All agents must have the same bodies and indexes.
 pub(super) async fn compare_answers(machines: &[Rc<Machine>]) -> Result<(), String> {
     let mut indexes = BTreeMap::new();
     let mut bodies = BTreeMap::new();
@@ -79,8 +82,7 @@ pub(super) async fn compare_answers(machines: &[Rc<Machine>]) -> Result<(), Stri
             if reply.status != 200 {
                 return Err(format!("{host} fails {path}: {reply:?}"));
             }
-            let (other, body) =
-                bodies.entry((path.clone(), machine.like_consul)).or_insert((host, reply.body.clone()));
+            let (other, body) = bodies.entry(path.clone()).or_insert((host, reply.body.clone()));
             if *body != reply.body {
                 return Err(format!("{other} and {host} differ in {path}:\n{body:?}\n{:?}", reply.body));
             }

@@ -30,7 +30,6 @@ pub(super) struct Machine {
     /// Also the name of its node, and the ID of its instance.
     pub(super) host: String,
     pub(super) service: String,
-    pub(super) like_consul: bool,
     pub(super) agent: TestAgent,
     /// The healthy instances in the last answer to the application. `None` after an error.
     pub(super) listed: RefCell<Option<BTreeSet<String>>>,
@@ -41,14 +40,13 @@ pub(super) struct Machine {
     offline_since: Cell<Option<Instant>>,
     failing_since: Cell<Option<Instant>>,
     caught_up_at: Cell<Instant>,
-    /// Until then, its proxy may keep instances that have expired (V8).
+    /// Until then, its agent may keep instances that have expired (V8).
     pub(super) recovered_at: Cell<Instant>,
 }
 
 impl Machine {
     pub(super) async fn start(cluster: &TestCluster, number: usize) -> Rc<Machine> {
         let host = format!("a{number}");
-        let like_consul = number % 2 == 1;
         let critical_after = (number % 3 == 2).then_some(CRITICAL_AFTER);
         let xds = (number % 4 < 2).then(free_address);
         let mut endpoints = cluster.endpoints(&host, cluster.members());
@@ -59,14 +57,12 @@ impl Machine {
             settings.xds = xds;
             settings.ttl = TTL;
             settings.grace = GRACE;
-            settings.like_consul = like_consul;
             settings.critical_after = critical_after;
         });
         agent.wait_until_healthy().await;
         let machine = Rc::new(Machine {
             host,
             service: format!("s{}", number / INSTANCES_PER_SERVICE),
-            like_consul,
             agent,
             listed: RefCell::default(),
             proxy: xds.map(|_| Proxy::default()),

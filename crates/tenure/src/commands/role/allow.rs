@@ -63,6 +63,7 @@ async fn needed(client: &Client, features: &Features, access: Type) -> Result<Pe
             Listed::Job => cron::key_ranges(None)?,
         });
     }
+    read.extend(features.node.iter().map(|name| services::node_key_ranges(name).1));
     for set in &features.config {
         read.extend(ConfigSet::new(client, set)?.inherited_key_ranges().await?);
     }
@@ -73,7 +74,7 @@ async fn needed(client: &Client, features: &Features, access: Type) -> Result<Pe
 }
 
 fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
-    let Features { service, config, job, lock, election, session_namespace, sessions, consul, list: _ } =
+    let Features { service, config, job, lock, election, session_namespace, sessions, node, consul, list: _ } =
         features;
     let mut keys = Vec::new();
     for name in service {
@@ -93,6 +94,10 @@ fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
     }
     if *sessions {
         keys.extend(web_session::key_ranges());
+    }
+    for name in node {
+        services::check_name(name)?;
+        keys.extend(services::node_key_ranges(name).0);
     }
     if *consul {
         keys.push(KeyRange::prefix(CONSUL_PREFIX));

@@ -12,7 +12,9 @@ use tenure_client::{Pem, Tls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::register;
-use crate::harness::{Agent, Endpoints, Reply, Request, Server, block_on, free_address, wait_for};
+use crate::harness::{
+    Agent, Endpoints, Process, Reply, Request, Server, block_on, free_address, tenure, wait_for,
+};
 
 /// Each route of the OpenAPI file as a method and a path, with what it needs. A unit test checks that the file is complete.
 fn routes(agent: &Agent) -> Vec<(String, String, String)> {
@@ -133,8 +135,7 @@ fn an_agent_that_logs_in_shows_no_details_without_a_token() {
     for path in lists.map(|list| format!("/v1/{list}")) {
         // The second response could come from a cache.
         assert!(agent.get(&path).ok().text().contains("secret"), "{path}");
-        let public = agent.anonymous("GET", &path).send().ok().text();
-        assert!(public.contains("blue") && !public.contains("secret"), "{path}: {public}");
+        agent.anonymous("GET", &path).send().fails(403, "app or read");
     }
     agent
         .anonymous("GET", &format!("/v1/kv/config/shop/a?token={}", agent.token("app")))
@@ -229,7 +230,7 @@ fn tokens_are_private_files_that_survive_a_restart_or_are_given() {
         .anonymous("GET", "/v1/kv/config/shop/a")
         .header("X-Consul-Token", "a-token-from-windows")
         .send()
-        .fails(404, "");
+        .fails(403, "not the app token");
 
     let dir = format!("--state-dir={}", server.file("state").display());
     let fails = |flags: &[&str]| server.fails(&[&["agent", "--listen=0", "--dns=off"], flags].concat());
@@ -287,4 +288,16 @@ fn it_also_serves_a_unix_socket_and_tls() {
         stream.read_to_end(&mut response).await.expect("a response");
     });
     Reply::parse(&response).ok();
+}
+
+#[test]
+fn a_unix_socket_of_the_cluster_counts_as_a_credential() {
+    let server = Server::start();
+    let (address, state) = (free_address(), server.file("state"));
+    let socket = format!("--endpoints=unix:{}", server.file("socket").display());
+    let flags =
+        [&socket, "agent", "--dns=off", "--listen", &address, "--state-dir", state.to_str().expect("text")];
+    let agent = Process::start(tenure(&flags));
+    agent.stderr.wait_for("callers need tokens");
+    Request::new(&address, "GET", "/api/v1/config/shop").send().fails(403, "token");
 }

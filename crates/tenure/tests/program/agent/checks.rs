@@ -32,12 +32,13 @@ pub(super) fn serve(response: &str) -> (String, mpsc::Receiver<String>) {
 }
 
 #[test]
-fn an_http_check_sends_its_headers_and_neither_follows_redirects_nor_stores_bodies() {
+fn an_http_check_sends_its_headers_and_stores_no_bodies() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
     let (address, heads) = serve("HTTP/1.1 302 Found\r\nLocation: /other\r\nContent-Length: 6\r\n\r\nsecret");
     let headers = json!({"Host": ["shop.example"], "X-Probe": ["1"]});
-    let check = json!({"HTTP": format!("http://{address}/health"), "Method": "POST", "Header": headers, "Interval": "100ms"});
+    let check = json!({"HTTP": format!("http://{address}/health"), "Method": "POST", "Header": headers, "Interval": "100ms",
+        "DisableRedirects": true});
     register(&agent, json!({"Name": "web", "Check": check}));
     for _ in 0..2 {
         let head = heads.recv_timeout(WAIT_TIMEOUT).expect("a check");
@@ -78,17 +79,6 @@ fn the_agent_shows_the_last_output_of_its_own_ttl_checks() {
         agent.put(&format!("/v1/agent/check/pass/{id}?note={note}"), json!({})).ok();
         assert_eq!(agent.get("/v1/agent/checks").json()[id]["Output"], note);
     }
-}
-
-#[test]
-fn settings_without_an_effect_are_logged_by_name() {
-    let server = Server::start();
-    let agent = Agent::start(&server, &[]);
-    let (address, _heads) = serve("HTTP/1.1 204 No Content\r\n\r\n");
-    let check = json!({"HTTP": format!("http://{address}/"), "Interval": "1h", "OutputMaxSize": 9, "DisableRedirects": false});
-    register(&agent, json!({"Name": "web", "Check": check}));
-    agent.process.stderr.wait_for("field Check.OutputMaxSize");
-    agent.process.stderr.wait_for("field Check.DisableRedirects");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Warnings, timeouts and redirects of the checks that the agent runs, and IDs that are defined twice. Most need `--like-consul`.
+//! Warnings, timeouts and redirects of the checks that the agent runs, and IDs that are defined twice.
 
 use std::{
     fs,
@@ -43,7 +43,7 @@ fn exit_code_1_of_a_node_check_keeps_instances_and_sessions_and_one_timeout_is_c
     let server = Server::start();
     let (mut check, write) = scripted(&server);
     check["timeout"] = "5s".into();
-    let agent = start(&server, &json!({"check": check, "service": {"name": "web"}}), &["--like-consul"]);
+    let agent = start(&server, &json!({"check": check, "service": {"name": "web"}}), &[]);
     wait_for_ids(&agent, "web?passing", &["web"]);
     agent.put("/v1/session/create", json!({"Checks": ["disk"]})).ok();
     write("echo nearly full; exit 1");
@@ -105,8 +105,7 @@ fn tls_works_after_a_redirect_and_with_a_server_that_speaks_no_http() {
         json!({"name": "tcp", "tcp": database, "tcp_use_tls": true, "interval": "1000h", "timeout": "1h"}),
         json!({"name": "http", "http": format!("http://{moved}/"), "interval": "1000h", "timeout": "1h"}),
     ];
-    let agent =
-        start(&server, &json!({"checks": checks}), &["--like-consul", "--check-insecure-skip-tls-verify"]);
+    let agent = start(&server, &json!({"checks": checks}), &["--check-insecure-skip-tls-verify"]);
     wait_for_check(&agent, "tcp", "passing", &format!("{database} accepts connections"));
     wait_for_check(&agent, "http", "passing", "HTTP 200 OK");
 }
@@ -124,7 +123,7 @@ fn http_checks_warn_and_follow_redirects_and_store_no_body() {
             "header": {"Authorization": ["a"], "X-Probe": ["1"]}, "disable_redirects": name == "disabled"})
     };
     let checks = [check("moved", &moved), check("disabled", &moved), check("endless", &endless)];
-    let agent = start(&server, &json!({"checks": checks}), &["--like-consul"]);
+    let agent = start(&server, &json!({"checks": checks}), &[]);
     wait_for_check(&agent, "moved", "warning", "HTTP 429 Too Many Requests");
     let head = heads.recv_timeout(WAIT_TIMEOUT).expect("a check");
     assert!(
@@ -151,17 +150,30 @@ fn a_tcp_check_with_tls_needs_a_handshake_and_short_times_are_accepted() {
 }
 
 #[test]
-fn the_last_definition_counts_but_a_request_cannot_divert_the_check_of_a_file() {
+fn exit_code_1_warns_only_in_a_check_in_consuls_format() {
+    let server = Server::start();
+    let services = json!([
+        {"name": "consul-format", "check": {"args": ["false"], "interval": "1h"}},
+        {"name": "own-syntax", "check": "command=false,every=1h,fail=1"},
+    ]);
+    let agent = start(&server, &json!({"services": services}), &["--like-consul"]);
+    wait_for("both have run", || {
+        let checks = agent.get("/v1/agent/checks").json();
+        checks["service:consul-format"]["Status"] == "warning" && checks["service:own-syntax"]["Output"] != ""
+    });
+    assert_eq!(agent.get("/v1/agent/checks").json()["service:own-syntax"]["Status"], "critical");
+}
+
+#[test]
+fn a_request_replaces_the_service_of_a_file_but_cannot_divert_its_check() {
     let server = Server::start();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("it is bound").port();
     let web = |tag: &str| json!({"name": "web", "address": "127.0.0.1", "port": port, "tags": [tag]});
     let mut first = web("first");
     first["check"] = json!({"tcp": format!(":{port}"), "interval": "1h"});
-    let disk = |status: &str| json!({"name": "disk", "ttl": "1h", "status": status});
-    let file = json!({"services": [first, web("last")], "checks": [disk("critical"), disk("passing")]});
-    let agent = start(&server, &file, &["--like-consul"]);
-    wait_for_ids(&agent, "web?passing&tag=last", &["web"]);
+    let agent = start(&server, &json!({"service": first}), &[]);
+    wait_for_ids(&agent, "web?passing&tag=first", &["web"]);
     register(&agent, web("request"));
     wait_for_ids(&agent, "web?passing&tag=request", &["web"]);
     agent

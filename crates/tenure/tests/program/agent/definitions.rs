@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use super::{register, wait_for_ids};
-use crate::harness::{Agent, Server, Signal};
+use crate::harness::{Agent, Server, Signal, is_secured};
 
 #[test]
 fn the_files_of_consul_load() {
@@ -15,6 +15,7 @@ fn the_files_of_consul_load() {
     for (name, text) in [
         ("empty.hcl", ""),
         ("comment.hcl", "# none yet"),
+        ("empty.json", ""),
         ("object.json", "{}"),
         ("db.json", r#"{"service": {"name": "db", "weights": {"warning": 0}}}"#),
         (
@@ -31,11 +32,20 @@ fn the_files_of_consul_load() {
     assert_eq!(services["web"]["Weights"], json!({"Passing": 5, "Warning": 1}));
     assert_eq!(services["db"]["Weights"], json!({"Passing": 1, "Warning": 0}));
 
-    fs::write(dir.join("consul.hcl"), r#"data_dir = "/var/lib/consul""#).expect("a file");
-    agent.process.signal(Signal::HUP);
-    assert!(
-        agent.process.stderr.wait_for("cannot reload").contains("data_dir: is a setting of Consul's agent")
-    );
+    let consul = |text| {
+        fs::write(dir.join("consul.hcl"), text).expect("a file");
+        agent.process.signal(Signal::HUP);
+    };
+    consul(r#"data_dir = "/var/lib/consul" encrypt = "s3cret" service { name = "mail" }"#);
+    wait_for_ids(&agent, "mail", &["mail"]);
+    assert!(agent.process.stderr.wait_for("have no effect").contains("data_dir, encrypt"));
+    assert_eq!(agent.process.stderr.find("s3cret"), None);
+    consul(r#"servce { name = "mail" }"#);
+    agent.process.stderr.wait_for("field servce: is unknown; did you mean service?");
+    if !is_secured() {
+        consul(r#"acl { enabled = true default_policy = "deny" }"#);
+        agent.process.stderr.wait_for("acl.default_policy: restricts access");
+    }
 }
 
 #[test]

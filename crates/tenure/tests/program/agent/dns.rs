@@ -1,6 +1,6 @@
 //! DNS over UDP and TCP. compat/programs/test_resolvers.py tests it behind real resolvers.
 
-mod like_consul;
+mod nodes;
 
 use std::{
     collections::BTreeSet,
@@ -161,7 +161,8 @@ fn only_healthy_instances_are_in_the_answers() {
     register(&agent, json!({"Name": "web", "ID": "3", "Address": "10.0.0.3", "Check": {"TTL": "1h"}}));
     register(&agent, json!({"Name": "支付 v1.2", "Address": "pay.internal", "Port": 84}));
     wait_for_ids(&agent, "web?passing", &["1", "2"]);
-    let (v4, v6) = ("1 1 81 0a000001.addr.consul.", "1 7 82 20010db8000000000000000000000002.addr.consul.");
+    let (v4, v6) =
+        ("1 1 81 0a000001.addr.dc1.consul.", "1 7 82 20010db8000000000000000000000002.addr.dc1.consul.");
     for (name, kind, code, answers) in [
         ("WEB.service.tenure", A, NoError, &["10.0.0.1"][..]),
         ("web.service.dc1.consul", AAAA, NoError, &["2001:db8::2"]),
@@ -200,13 +201,13 @@ fn long_lists_are_shuffled_and_need_edns_or_tcp() {
     let mut question = query("_web._tcp.service.consul", SRV);
     let plain = question.to_vec().expect("a query");
     let (short, size) = over_udp(&agent, &plain);
-    assert!(short.metadata.truncation && size <= 512 && short.answers.len() >= 5, "{short:?}");
+    assert!(!short.metadata.truncation && size <= 512 && short.answers.len() >= 5, "{short:?}");
     assert_eq!(short.to_vec().expect("a message").len(), size, "nothing follows the last record");
     wait_for("the order changes", || over_udp(&agent, &plain).0.answers != short.answers);
 
-    question.edns.insert(Edns::new()).set_max_payload(5000);
+    question.edns.insert(Edns::new()).set_max_payload(8000);
     let (long, _) = over_udp(&agent, &question.to_vec().expect("a query"));
-    assert_eq!((long.metadata.truncation, long.answers.len(), long.additionals.len()), (false, 100, 0));
+    assert_eq!((long.metadata.truncation, long.answers.len(), long.additionals.len()), (false, 100, 100));
 
     let mut stream = connect(&agent);
     for _ in 0..2 {
@@ -226,19 +227,20 @@ fn thousands_of_instances_fill_an_answer_over_tcp_without_the_flag_for_truncatio
     );
     let agent = Agent::start(&server, &[]);
     let mut stream = connect(&agent);
-    for (kind, count_min) in [(A, 4000), (SRV, 1600)] {
+    for (kind, count_min) in [(A, 4000), (SRV, 800)] {
         stream.write_all(&framed(&query("web.service.consul", kind))).expect("it reads");
         let answer = read_answer(&mut stream);
-        assert!(!answer.metadata.truncation && answer.additionals.is_empty(), "{kind}");
+        let address_count = if kind == SRV { answer.answers.len() } else { 0 };
+        assert_eq!((answer.metadata.truncation, answer.additionals.len()), (false, address_count), "{kind}");
         assert!(answer.answers.len() >= count_min, "{kind}: {}", answer.answers.len());
         assert_eq!(data(&answer.answers).len(), answer.answers.len(), "no record is repeated");
     }
-    for (offered, size_max) in [(100, 512), (1232, 1232), (65_535, 8192)] {
+    for (offered, size_max) in [(100, 512), (1232, 1232), (8192, 8192)] {
         let mut bytes = with_edns(query("web.service.consul", A));
         let at = bytes.len() - 8;
         bytes[at..at + 2].copy_from_slice(&u16::to_be_bytes(offered));
         let (answer, size) = over_udp(&agent, &bytes);
-        assert!(answer.metadata.truncation && answer.edns.is_some(), "{offered}");
+        assert!(!answer.metadata.truncation && answer.edns.is_some(), "{offered}");
         assert!((size_max - 40..=size_max).contains(&size), "{offered}: {size}");
     }
 }
@@ -307,8 +309,12 @@ fn the_domains_have_a_name_server_and_nodes() {
     expect(
         &agent,
         &[
-            ("consul", SOA, "NoError @ ns.consul. hostmaster.consul. 1 3600 600 86400 0"),
-            ("tenure", NS, "NoError @ ns.tenure. + ns.tenure. 127.0.0.1"),
+            (
+                "consul",
+                SOA,
+                "NoError @ ns.consul. hostmaster.consul. 1 3600 600 86400 0 | NS + a.node.dc1.consul. 10.0.0.7",
+            ),
+            ("tenure", NS, "NoError @ a.node.dc1.tenure. + a.node.dc1.tenure. 10.0.0.7"),
             ("ns.consul", A, "NoError @ 127.0.0.1"),
             ("consul", A, NO_DATA),
             ("dc1.consul", SOA, NO_DATA),
@@ -483,7 +489,7 @@ fn headers_and_edns_follow_the_rfcs() {
             .iter()
             .all(|name| name.to_ascii() == "wEb.SerVice.conSUL.")
     );
-    assert_eq!((data(&mixed.answers), mixed.edns), (vec!["1 1 80 0a000001.addr.consul.".into()], None));
+    assert_eq!((data(&mixed.answers), mixed.edns), (vec!["1 1 80 0a000001.addr.dc1.consul.".into()], None));
 
     let changed = |change: &dyn Fn(&mut Message)| {
         let mut message = query("web.service.consul", A);
@@ -614,7 +620,7 @@ fn the_node_of_another_agent_has_an_address_without_instances() {
 }
 
 #[test]
-fn tagged_addresses_supply_the_other_family() {
+fn tagged_addresses_replace_the_address() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
     for (id, address, v4, v6) in
@@ -623,7 +629,7 @@ fn tagged_addresses_supply_the_other_family() {
         let tagged = json!({"lan_ipv4": {"Address": v4}, "lan_ipv6": {"Address": v6}});
         register(&agent, json!({"Name": "web", "ID": id, "Address": address, "TaggedAddresses": tagged}));
     }
-    assert_eq!(data(&ask(&agent, "web.service.consul", A).answers), ["10.0.0.1", "10.0.0.2"]);
-    assert_eq!(data(&ask(&agent, "web.service.consul", AAAA).answers), ["fd00::1", "fd00::2"]);
+    assert_eq!(data(&ask(&agent, "web.service.consul", A).answers), ["10.0.0.2", "10.0.0.9"]);
+    assert_eq!(data(&ask(&agent, "web.service.consul", AAAA).answers), ["fd00::1", "fd00::9"]);
     assert_eq!(ask(&agent, "web.service.consul", SRV).answers.len(), 2);
 }

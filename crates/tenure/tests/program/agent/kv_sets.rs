@@ -66,9 +66,8 @@ fn a_set_hides_and_protects_its_folder() {
             .header("X-Consul-Token", &agent.token("app"))
             .send()
     };
-    assert_eq!(as_app("?keys").json(), json!(of_sets));
-    for path in ["other/data", "other/?recurse", "shop.yml", "shop.yml?recurse"] {
-        as_app(path).fails(404, "kv token");
+    for path in ["?keys", "other/data", "other/?recurse", "shop.yml", "shop.yml?recurse"] {
+        as_app(path).fails(403, "kv or admin token");
     }
 
     let refused = agent.request("PUT", "/v1/kv/config/shop/workers").send();

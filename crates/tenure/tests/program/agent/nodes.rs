@@ -23,12 +23,13 @@ fn all_agents_list_the_checks_of_a_node_without_instances() {
 }
 
 #[test]
-fn an_agent_warns_if_its_node_is_listed_with_another_address() {
+fn a_second_agent_with_the_same_name_exits() {
     let server = Server::start();
     let one = Agent::start(&server.admin(), &["--address=10.0.0.1"]);
-    wait_for("it has joined", || one.get("/v1/catalog/nodes").json() != json!([]));
-    let twin = Agent::start(&server.admin(), &["--address=10.0.0.2"]);
-    assert!(twin.process.stderr.wait_for("change --node").contains("10.0.0.1"));
+    wait_for("it has joined", || one.get("/v1/catalog/node/a").json()["Node"]["Node"] == "a");
+    let mut twin = Agent::start(&server.admin(), &["--address=10.0.0.2"]);
+    assert!(twin.process.stderr.wait_for("already runs as the node").contains("10.0.0.1"));
+    assert_eq!(twin.process.wait().code(), Some(2));
 }
 
 #[test]
@@ -43,7 +44,7 @@ fn a_user_who_may_list_services_may_list_nodes_and_checks() {
 #[test]
 fn an_agent_exits_if_it_is_refused_or_leaves() {
     let server = Server::start();
-    let flags = ["--like-consul", "--ttl=1h", "--node-meta=rack:r=1", "--node-meta=url=http://a"];
+    let flags = ["--ttl=1h", "--node-meta=rack:r=1", "--node-meta=url=http://a"];
     let mut one = Agent::start(&server.admin(), &flags);
     assert_eq!(one.get("/v1/agent/self").json()["Meta"], json!({"rack": "r=1", "url": "http://a"}));
     one.put("/v1/session/create", json!({})).ok();
@@ -57,8 +58,8 @@ fn an_agent_exits_if_it_is_refused_or_leaves() {
 #[test]
 fn an_agent_can_leave_when_it_is_terminated() {
     let server = Server::start();
-    let other = Agent::start(&server.admin(), &["--like-consul", "--node=other"]);
-    let mut spare = Agent::start(&server.admin(), &["--like-consul", "--node=spare", "--leave-on-terminate"]);
+    let other = Agent::start(&server.admin(), &["--node=other"]);
+    let mut spare = Agent::start(&server.admin(), &["--node=spare", "--leave-on-terminate"]);
     let is_listed = || !other.get("/v1/catalog/node/spare").json().is_null();
     spare.put("/v1/agent/service/register", json!({"Name": "web"})).ok();
     wait_for("the node is listed", is_listed);
@@ -70,8 +71,8 @@ fn an_agent_can_leave_when_it_is_terminated() {
 #[test]
 fn an_explicit_grace_period_replaces_that_of_consul() {
     let server = Server::start();
-    let other = Agent::start(&server.admin(), &["--like-consul", "--node=other"]);
-    let one = Agent::start(&server.admin(), &["--like-consul", "--ttl=1s", "--grace=100ms"]);
+    let other = Agent::start(&server.admin(), &["--node=other"]);
+    let one = Agent::start(&server.admin(), &["--ttl=1s", "--grace=100ms"]);
     let is_listed = || other.get("/v1/health/service/web").json() != json!([]);
     one.put("/v1/agent/service/register", json!({"Name": "web"})).ok();
     wait_for("the instance is listed", is_listed);

@@ -17,9 +17,10 @@ fn leases_and_locks_are_listed_explained_and_taken_away() {
             .trim()
             .to_owned()
     };
+    agent.get("/v1/catalog/nodes").ok();
     let (first, second) = (grant("first"), grant("second"));
     assert_eq!(agent.get("/api/v1/locks?prefix=locks/").json(), admin.json(&["lock", "ls"]));
-    assert_eq!(all_pages(&agent, "/api/v1/leases?").len(), 2);
+    assert_eq!(all_pages(&agent, "/api/v1/leases?").len(), 3, "one is that of its node");
     let queue = all_pages(&agent, "/api/v1/lock?name=locks/a+b");
     assert_eq!(json!([queue[0]["id"], queue[1]["state"]]), json!([first, "pending"]));
 
@@ -46,6 +47,8 @@ fn leases_are_counted_and_found_by_state_and_holder() {
     let (admin, agent) = (server.admin(), Agent::start(&server.admin(), &[]));
     let grant =
         |flags: &[&str]| admin.done(&[&["lease", "grant", "-o", "name"], flags].concat()).trim().to_owned();
+    // Its node has a lease too.
+    agent.get("/v1/catalog/nodes").ok();
     let ids = [
         ("active", grant(&["1h", "--on=a", "--holder=web-1"])),
         ("pending", grant(&["1h", "--on=a", "--holder=web-2"])),
@@ -57,17 +60,21 @@ fn leases_are_counted_and_found_by_state_and_holder() {
     let summary = wait_for("a lease has expired", || {
         Some(agent.get("/api/v1/summary").json()).filter(|summary| summary["totals"]["expired"] == 1)
     });
-    assert_eq!(summary["totals"], json!({"granted": 5, "expired": 1, "revoked": 1, "renewed": 0}));
+    assert_eq!(summary["totals"], json!({"granted": 6, "expired": 1, "revoked": 1, "renewed": 0}));
     assert_eq!(
         agent.get("/api/v1/summary").json()["leases"],
-        json!({"active": 1, "pending": 1, "late": 1, "waiting": 1})
+        json!({"active": 2, "pending": 1, "late": 1, "waiting": 1})
     );
     assert_eq!((&summary["is_tenure"], &summary["alarms"]), (&json!(true), &json!([])));
     assert_eq!(summary["leader"], summary["member_id"]);
     for (state, id) in ids {
         let rows = all_pages(&agent, &format!("/api/v1/leases?state={state}&holder_prefix=web-"));
         assert_eq!(rows.iter().map(|row| &row["id"]).collect::<Vec<_>>(), [&json!(id)], "{state}");
-        assert_eq!(admin.done(&["lease", "ls", "--state", state, "-o", "name"]).trim(), id);
+        let listed = admin.done(&["lease", "ls", "--state", state, "-o", "name"]);
+        assert!(
+            listed.contains(&id) && listed.lines().count() == 1 + usize::from(state == "active"),
+            "{listed}"
+        );
     }
     assert_eq!(all_pages(&agent, "/api/v1/leases?holder_prefix=web-2").len(), 1);
     agent.get("/api/v1/leases?state=gone").fails(400, "parameter state: use active");
@@ -86,7 +93,9 @@ fn keys_form_a_tree_and_keep_their_bytes_and_leases() {
     let name = |row: &Value| {
         if row["key"].is_null() { json!([row["prefix"], row["count"]]) } else { row["key"].clone() }
     };
-    let tree = json!(["a", ["a/", 3], "b", ["c/", 2], "d", [{"base64": "/y8="}, 1]]);
+    // Its node has two keys.
+    agent.get("/v1/catalog/nodes").ok();
+    let tree = json!([["/", 2], "a", ["a/", 3], "b", ["c/", 2], "d", [{"base64": "/y8="}, 1]]);
     let whole = agent.get("/api/v1/keys?separator=/").json();
     assert_eq!(whole.as_array().expect("a list").iter().map(name).collect::<Value>(), tree);
     assert_eq!(all_pages(&agent, "/api/v1/keys?separator=/").iter().map(name).collect::<Value>(), tree);

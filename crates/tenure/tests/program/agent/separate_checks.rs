@@ -162,11 +162,8 @@ fn files_declare_checks_as_in_consul_and_keep_those_of_requests() {
     write("b.hcl", "service {\n  name = \"web\"\n  id = \"web/1\"\n  check {\n    ttl = \"1h\"\n  }\n}\n");
     write("old.json", r#"{"service": {"name": "db", "connect": {"sidecar_service": {}}}}"#);
     let mut agent = Agent::start(&server, &[&format!("--services={}", dir.display())]);
-    assert!(agent.process.stderr.wait_for("a setting is ignored").contains("Connect.SidecarService"));
+    assert!(agent.process.stderr.wait_for("a setting has no effect").contains("Connect.SidecarService"));
     add(&agent, json!({"Name": "open", "ServiceID": "web/1", "TTL": "1h"}));
-    agent
-        .put("/v1/agent/check/register", json!({"Name": "queue", "ServiceID": "web/1", "TTL": "1h"}))
-        .fails(409, "file");
     let command = json!({"Name": "a", "ServiceID": "web/1", "Args": ["true"], "Interval": "1s"});
     agent.put("/v1/agent/check/register", command).fails(400, "commands never run");
     put(&agent, "check/pass/queue");
@@ -175,10 +172,6 @@ fn files_declare_checks_as_in_consul_and_keep_those_of_requests() {
     wait_for("the command has passed", || own(&agent) == expected);
 
     for (text, why) in [
-        (
-            "service {\n name = \"a\"\n connect {\n sidecar_service {}\n }\n}",
-            "new.hcl: field Connect.SidecarService",
-        ),
         ("check {\n name = \"a\"\n service_id = \"b\"\n ttl = \"1h\"\n}", "no file declares the ID"),
         ("check {\n name = \"disk\"\n ttl = \"1h\"\n}", "is also declared in"),
     ] {

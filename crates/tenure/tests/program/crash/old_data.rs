@@ -296,7 +296,16 @@ fn has_what_only_the_directory_of_format_6_has(server: &Server, folder: &Path) {
         ["admin", "app", "read", "sessions"].map(|role| (role, token(&state.join("tokens").join(role))));
     let (address, root) = (free_address(), format!("--user=root:{PASSWORD}"));
     let files = ["--state-dir", text(&state), "--services", text(&services)];
-    let flags = ["agent", "--listen", &address, "--dns=0", "--address=192.0.2.7", "--ttl=8760h", &root];
+    let flags = [
+        "agent",
+        "--listen",
+        &address,
+        "--dns=0",
+        "--address=192.0.2.7",
+        "--ttl=8760h",
+        "--grace=30s",
+        &root,
+    ];
     let agent = server.spawn(&[&flags[..], &files].concat());
     agent.stderr.wait_for("the agent is listening");
     let get =

@@ -1,6 +1,6 @@
 //! An instance with the details that a request can ask for: its checks, and since when it has its state.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, ops::Not};
 
 use serde::Serialize;
 use tenure_client::Client;
@@ -25,13 +25,16 @@ pub(super) struct Row {
     checks: Option<Vec<Check>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<String>,
+    #[serde(skip_serializing_if = "Not::not")]
+    unconfirmed: bool,
 }
 
 impl Row {
     pub(super) fn new(list: &List, instance: &Instance, has_checks: bool) -> Row {
-        let listed = list.instance(&instance.service, &instance.id).filter(|_| has_checks);
-        let checks = listed.map(|one| one.states.iter().map(Check::from).collect());
-        Row { instance: instance.clone().into(), checks, since: None }
+        let listed = list.instance(&instance.service, &instance.id);
+        let unconfirmed = listed.is_some_and(|one| one.is_unconfirmed);
+        let checks = listed.filter(|_| has_checks).map(Check::all_of);
+        Row { instance: instance.clone().into(), checks, since: None, unconfirmed }
     }
 }
 

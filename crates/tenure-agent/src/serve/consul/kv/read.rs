@@ -88,7 +88,7 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
             }
         }
     }
-    call.caller.sees(Need::Kv)?;
+    call.caller.require(Need::Kv)?;
     query.in_cluster().await.map_err(retryable)
 }
 
@@ -97,7 +97,7 @@ impl Query<'_> {
         let is_set = || is_inside && exists(&followed.latest.borrow());
         // Only the folder of a set has no ordinary keys. A consistent read may find a set that the copy still lacks.
         if !(is_set() || is_inside && self.read.is_consistent) {
-            self.caller.sees(Need::Kv)?;
+            self.caller.require(Need::Kv)?;
         }
         let needs_cluster = self.sees_keys || !is_inside && self.selection.is_list();
         // During an outage, the copy answers unless it is known to be incomplete.
@@ -116,7 +116,7 @@ impl Query<'_> {
             shown = Shown::read(self.agent, name, Some(shown)).await?;
         }
         if !shown.exists {
-            self.caller.sees(Need::Kv)?;
+            self.caller.require(Need::Kv)?;
         }
         Ok(with_index(
             self.respond(shown.entries(self.selection)).await?,

@@ -35,6 +35,11 @@ pub(in crate::serve::consul) struct Check<'a> {
 }
 
 impl Check<'_> {
+    pub(super) fn unconfirmed_if(self, is_unconfirmed: bool) -> Self {
+        let output = "Unconfirmed: the instance has lost the cluster, but may still serve";
+        if is_unconfirmed { Check { output, ..self } } else { self }
+    }
+
     pub(in crate::serve::consul) fn is_of_node(&self) -> bool {
         self.service_name.is_empty()
     }
@@ -74,19 +79,18 @@ impl View {
         check: instance::Check<'a>,
         revisions: Revisions,
     ) -> Check<'a> {
-        let shown = |text| if self.has_details { text } else { "" };
         Check {
             node,
             id: check.id,
             name: check.name,
             status: check.status.name(),
-            notes: shown(check.notes),
-            output: shown(check.output),
+            notes: check.notes,
+            output: check.output,
             service_id: Cow::Borrowed(""),
             service_name: "",
             service_tags: &[],
             kind: check.kind,
-            definition: check.definition.filter(|_| self.has_details).unwrap_or(&NO_DEFINITION),
+            definition: check.definition.unwrap_or(&NO_DEFINITION),
             indexes: self.indexes(revisions),
         }
     }
@@ -97,12 +101,7 @@ impl View {
         is_renewed: bool,
         revisions: Revisions,
     ) -> Check<'a> {
-        let output = match (self.like_consul, is_renewed) {
-            (true, true) => "Agent alive and reachable",
-            (true, false) => "Agent not live or unreachable",
-            (false, true) => "The lease is renewed",
-            (false, false) => "The lease is not renewed",
-        };
+        let output = if is_renewed { "Agent alive and reachable" } else { "Agent not live or unreachable" };
         let check = instance::Check {
             id: "serfHealth".into(),
             name: "Serf Health Status".into(),
@@ -113,6 +112,6 @@ impl View {
             is_of_node: true,
             definition: None,
         };
-        Check { output, ..self.node_check(node, check, revisions) }
+        self.node_check(node, check, revisions)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{Indexes, View, is_external};
+use super::{Indexes, View, address_tags};
 use crate::{
     serve::{instance::CheckedInstance, member::Member},
     services::Revisions,
@@ -36,12 +36,10 @@ impl<'a> Node<'a> {
     ) -> Node<'a> {
         let tagged_addresses = match member.filter(|member| member.record.is_external) {
             Some(member) => borrowed(&member.record.tagged_addresses),
-            None => {
-                ["lan", "wan"].iter().chain(view.address_tags(address)).map(|tag| (*tag, address)).collect()
-            }
+            None => ["lan", "wan"].iter().chain(address_tags(address)).map(|tag| (*tag, address)).collect(),
         };
         Node {
-            id: identity(view, member).map_or("", |member| &member.record.id),
+            id: member.map_or("", |member| &member.record.id),
             node: name,
             address,
             datacenter: &view.datacenter,
@@ -56,8 +54,7 @@ impl<'a> Node<'a> {
         instance: &'a CheckedInstance,
         member: Option<&'a Member>,
     ) -> Node<'a> {
-        let address =
-            identity(view, member).map_or(&instance.record.address, |member| &member.record.address);
+        let address = member.map_or(&instance.record.address, |member| &member.record.address);
         let revisions = member.map_or(instance.revisions, super::revisions);
         Node::new(view, super::node(instance), address, member, revisions)
     }
@@ -68,16 +65,11 @@ impl<'a> Node<'a> {
     ) -> BTreeMap<&'a str, &'a str> {
         let Some(member) = member.filter(|_| view.has_details) else { return BTreeMap::new() };
         let mut meta = borrowed(&member.record.meta);
-        if view.like_consul && !member.record.is_external {
+        if !member.record.is_external {
             meta.entry("consul-network-segment").or_default();
         }
         meta
     }
-}
-
-/// Without `--like-consul`, the node of an agent shows no ID, and each instance shows its own address as that of the node.
-fn identity<'a>(view: &View, member: Option<&'a Member>) -> Option<&'a Member> {
-    member.filter(|_| view.like_consul || is_external(member))
 }
 
 fn borrowed(map: &BTreeMap<String, String>) -> BTreeMap<&str, &str> {

@@ -4,11 +4,11 @@ use std::{borrow::Cow, collections::BTreeMap};
 
 use serde::Serialize;
 
-use super::{Indexes, Node, View, is_external};
+use super::{Indexes, Node, View, address_tags, is_external};
 use crate::{
     serve::{
         instance::{CheckedInstance, WEIGHTS, details},
-        local::{DETAILS, NamedPort, TaggedAddress, Weights, split_id},
+        local::{DETAILS, Locality, NamedPort, TaggedAddress, Weights, split_id},
     },
     services::Instance,
 };
@@ -27,6 +27,8 @@ pub(in crate::serve::consul) struct Service<'a> {
     port: u16,
     weights: Weights,
     enable_tag_override: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    locality: Option<Locality>,
     #[serde(skip_serializing_if = "Option::is_none")]
     socket_path: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -52,8 +54,9 @@ pub(in crate::serve::consul) struct Listed<'a> {
     service_meta: BTreeMap<&'a str, &'a str>,
     service_port: u16,
     service_weights: Weights,
+    service_enable_tag_override: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    service_enable_tag_override: Option<bool>,
+    service_locality: Option<Locality>,
     #[serde(skip_serializing_if = "Option::is_none")]
     service_socket_path: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -79,10 +82,7 @@ impl View {
         let mut node = Node::of_instance(self, instance, self.member(super::node(instance)));
         let service = self.service_at(instance, node.address);
         let node_meta = node.meta.take().unwrap_or_default();
-        // Consul has no such field here.
-        node.meta = (!self.like_consul).then(BTreeMap::new);
         node.indexes = service.indexes;
-        let overrides_tags = service.enable_tag_override;
         Listed {
             node,
             node_meta,
@@ -95,7 +95,8 @@ impl View {
             service_meta: service.meta,
             service_port: service.port,
             service_weights: service.weights,
-            service_enable_tag_override: (self.like_consul || overrides_tags).then_some(overrides_tags),
+            service_enable_tag_override: service.enable_tag_override,
+            service_locality: service.locality,
             service_socket_path: service.socket_path,
             service_ports: service.ports,
         }
@@ -106,9 +107,9 @@ impl View {
         let port = record.port.unwrap_or(0);
         let mut details = details(instance);
         // Clients replace an empty address with that of the node. While a node moves, the two can differ.
-        let omits_address = self.like_consul && details.uses_node_address && record.address == node_address;
+        let omits_address = details.uses_node_address && record.address == node_address;
         let address = if omits_address { "" } else { &record.address };
-        let tags = self.address_tags(address);
+        let tags = address_tags(address);
         if !tags.is_empty() && !is_external(self.member(super::node(instance))) {
             for tag in tags {
                 let derived = || TaggedAddress { address: address.to_owned(), port };
@@ -126,6 +127,7 @@ impl View {
             port,
             weights: details.weights.unwrap_or(WEIGHTS),
             enable_tag_override: details.enables_tag_override,
+            locality: details.locality,
             socket_path: details.socket_path,
             ports: details.ports,
             indexes: None,

@@ -2,8 +2,10 @@
 //! responses.
 
 mod given;
+mod missing;
 mod pins;
 mod preview;
+mod unconfirmed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,8 +14,11 @@ use std::{
 
 use tokio::sync::watch;
 
-pub(in crate::serve) use self::preview::ServiceQueue;
-use self::{pins::Pin, preview::Preview};
+use self::{missing::Missing, pins::Pin, preview::Preview, unconfirmed::Recovery};
+pub(in crate::serve) use self::{
+    missing::{Cause, FIRST_PROBE_MAX, ProbeResult, RECOVERY_MAX},
+    preview::ServiceQueue,
+};
 use super::response::CachedResponse;
 use crate::{
     serve::{
@@ -33,6 +38,11 @@ pub(in crate::serve) struct List {
     /// The index of services without instances: when the last one was removed from `services`.
     missing_index: u64,
     pins: BTreeMap<OwnInstance, Pin>,
+    /// By the name of the service in lower case.
+    missing: BTreeMap<String, Missing>,
+    /// The services for which the list has had unconfirmed instances, until they have a shared index again.
+    diverged: BTreeSet<String>,
+    pub(in crate::serve) recovery: Recovery,
     /// Only with xDS.
     preview: Option<Preview>,
     /// The revision at which the newest instance was created.
@@ -43,7 +53,7 @@ pub(in crate::serve) struct List {
     /// See [`List::index_for`]. The last used index comes first.
     given: BTreeMap<Scope, Vec<u64>>,
     /// The responses that depend only on [`Scope::Members`].
-    pub(in crate::serve) responses: [Option<CachedResponse>; 2],
+    pub(in crate::serve) responses: [Option<CachedResponse>; 1],
 }
 
 /// One service.
@@ -53,7 +63,7 @@ pub(in crate::serve) struct Listing {
     index: watch::Sender<u64>,
     subscription_count: usize,
     /// The responses to the most common queries. Each change removes them.
-    pub(in crate::serve) responses: [Option<CachedResponse>; 4],
+    pub(in crate::serve) responses: [Option<CachedResponse>; 2],
 }
 
 impl List {
@@ -65,6 +75,9 @@ impl List {
             services: BTreeMap::new(),
             missing_index: first,
             pins: BTreeMap::new(),
+            missing: BTreeMap::new(),
+            diverged: BTreeSet::new(),
+            recovery: Recovery::default(),
             preview: None,
             created_max: 0,
             members,
@@ -165,15 +178,19 @@ impl List {
         let late: BTreeSet<_> =
             late.flat_map(|one| [Scope::service(&one.instance.service), Scope::Everything]).collect();
         self.indexes.start_batch();
+        let mut keys = BTreeSet::new();
         for change in changes {
+            keys.insert(change.instance.service.to_ascii_lowercase());
             self.refresh_pin(&change.instance, local);
-            self.apply(change);
+            self.apply_or_keep(change);
         }
+        keys.retain(|key| self.settle(key, local));
         for scope in self.indexes.end_batch().into_iter().filter(|_| !is_first) {
             self.indexes.note_change(scope);
         }
         self.advance(positions);
         late.into_iter().for_each(|scope| self.indexes.note_change(scope));
+        keys.iter().for_each(|key| self.note_unconfirmed(key));
     }
 
     /// Gives shared indexes to changes that the list already shows. It wakes no query.
@@ -183,14 +200,19 @@ impl List {
 
     fn store(&mut self, Change { instance, is_removed, checks, revisions }: Change) {
         let name = instance.service.to_ascii_lowercase();
+        let is_unconfirmed = self.is_unconfirmed(&instance);
         let listing = self.entry(&name);
         let position = listing.position(&instance.service, &instance.id);
         let old = position.ok().map(|at| &*listing.instances[at]);
-        let new = (!is_removed).then(|| CheckedInstance::stored(instance, checks, revisions));
+        let new = (!is_removed).then(|| CheckedInstance {
+            is_unconfirmed,
+            ..CheckedInstance::stored(instance, checks, revisions)
+        });
         let both = [old, new.as_ref()];
         // A node that is not listed has the address of its instance.
         let [old_member, new_member] = both.map(|one| one.map(|one| (&one.record.tags, &one.record.address)));
-        let [old_content, new_content] = both.map(|one| one.map(|one| (&one.instance, &one.states)));
+        let [old_content, new_content] =
+            both.map(|one| one.map(|one| (&one.instance, &one.states, one.is_unconfirmed)));
         let has_other_members = old_member != new_member;
         let is_change = old_content != new_content;
         match (position, new) {
@@ -257,6 +279,7 @@ impl List {
     /// Removes the instances of a service, or of all.
     pub(super) fn clear(&mut self, service: Option<&str>, local: &Local) {
         self.replace(service, Vec::new(), Explanation::default(), local);
+        self.forget_missing(service);
     }
 
     /// Replaces the instances of a service, or of all. Those that stay the same wake no query.
@@ -298,6 +321,10 @@ impl List {
 impl Listing {
     pub(in crate::serve) fn instances(&self) -> impl Iterator<Item = &CheckedInstance> {
         self.instances.iter().map(Arc::as_ref)
+    }
+
+    fn get(&self, name: &OwnInstance) -> Option<&CheckedInstance> {
+        Some(&self.instances[self.position(&name.service, &name.id).ok()?])
     }
 
     fn position(&self, service: &str, id: &str) -> Result<usize, usize> {

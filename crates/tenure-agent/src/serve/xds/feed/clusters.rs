@@ -45,7 +45,7 @@ impl Clusters {
 
     pub(super) fn remove_expired(&mut self, agent: &Context, recovery: &mut Recovery) {
         let count = self.empty_since.len();
-        if !recovery.keeps_instances() {
+        if !agent.catalog.list().recovery.is_ongoing() {
             self.empty_since.retain(|name, since| {
                 since.elapsed() < EMPTY_KEPT_FOR || recovery.awaits_own(agent, &name.to_ascii_lowercase())
             });
@@ -72,6 +72,6 @@ impl Clusters {
             self.audience.notify();
         }
         // The client may know services whose instances have not registered again yet.
-        self.audience.admit(dates, recovery.began_at());
+        self.audience.admit(dates, recovery.began_at(catalog));
     }
 }

@@ -1,6 +1,6 @@
 //! One service that xDS clients subscribe to. It decides when its assignment is encoded again, and who may get it.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{
@@ -16,11 +16,10 @@ use super::{
 };
 use crate::serve::{
     context::Context,
-    copies::catalog::{Catalog, RETRY_PAUSE, RETRY_PAUSE_FORBIDDEN},
-    local::OwnInstance,
+    copies::catalog::{Catalog, RETRY_PAUSE, RETRY_PAUSE_FORBIDDEN, Scope, Subscription},
 };
 
-/// How long the first assignment waits for the addresses of host names.
+/// How long the first assignment waits for the addresses of host names, and for probes.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) struct Service {
@@ -30,8 +29,8 @@ pub(super) struct Service {
     pub(super) published: Option<(Bytes, Instant)>,
     pub(super) must_rebuild: bool,
     endpoints: Endpoints,
-    /// For [`Recovery::kept`].
-    kept_since: BTreeMap<OwnInstance, Instant>,
+    /// It makes the agent probe the instances if they lose the cluster.
+    subscription: Option<Subscription>,
     first_built_at: Option<Instant>,
     /// Runs [`read`] while the cluster has not answered for this service.
     reader: Option<JoinSet<()>>,
@@ -45,7 +44,7 @@ impl Service {
             published: None,
             must_rebuild: true,
             endpoints: Endpoints::default(),
-            kept_since: BTreeMap::new(),
+            subscription: None,
             first_built_at: None,
             reader: None,
         }
@@ -54,6 +53,7 @@ impl Service {
     /// Returns false if it must be called again, even without a change.
     pub(super) fn update(&mut self, agent: &Context, recovery: &mut Recovery, hosts: &mut Hosts) -> bool {
         let catalog = &agent.catalog;
+        self.subscription.get_or_insert_with(|| catalog.subscribe(Scope::service(&self.name)));
         if catalog.has_read(Some(&self.name)) {
             self.reader = None;
         } else if self.reader.is_none() && catalog.is_limited() {
@@ -65,21 +65,18 @@ impl Service {
             return false;
         }
         if self.must_rebuild {
-            self.rebuild(agent, recovery, hosts, dates);
+            self.rebuild(agent, hosts, dates);
         }
         let age = self.first_built_at.get_or_insert_with(Instant::now).elapsed();
-        if age >= LOOKUP_WAIT_MAX || !self.endpoints.awaits_lookup {
-            self.audience.admit(dates, self.spared_until(recovery, awaits_own));
+        if age >= LOOKUP_WAIT_MAX || !self.endpoints.awaits_lookup && !catalog.list().ask(&self.name) {
+            self.audience.admit(dates, self.spared_until(recovery.began_at(catalog), awaits_own));
         }
-        !self.must_rebuild && !self.audience.has_held()
+        !self.audience.has_held()
     }
 
-    fn rebuild(&mut self, agent: &Context, recovery: &mut Recovery, hosts: &mut Hosts, dates: Dates) {
-        let mut instances = agent.catalog.list().latest(&self.name.to_ascii_lowercase());
-        recovery.look_for_reload(agent);
-        let kept = recovery.kept(agent, &self.endpoints.instances, &instances, &mut self.kept_since);
-        self.must_rebuild = !kept.is_empty();
-        instances.extend(kept);
+    fn rebuild(&mut self, agent: &Context, hosts: &mut Hosts, dates: Dates) {
+        let instances = agent.catalog.list().latest(&self.name.to_ascii_lowercase());
+        self.must_rebuild = false;
         let bytes = tenure_xds::assignment(&self.name, self.endpoints.replace(instances, hosts));
         if self.published.as_ref().is_none_or(|(old, _)| *old != bytes) {
             self.published = Some((bytes, dates.changed_at));
@@ -88,12 +85,12 @@ impl Service {
     }
 
     /// A client that reconnects keeps its endpoints if an outage, a full store or DNS may be why none is healthy.
-    fn spared_until(&self, recovery: &Recovery, awaits_own: bool) -> Option<Instant> {
+    fn spared_until(&self, recovery_began_at: Option<Instant>, awaits_own: bool) -> Option<Instant> {
         match self.endpoints {
             Endpoints { has_healthy: true, .. } => None,
             Endpoints { lacks_addresses, .. } if lacks_addresses || awaits_own => Some(Instant::now()),
             Endpoints { has_only_failures: true, .. } => None,
-            _ => recovery.began_at(),
+            _ => recovery_began_at,
         }
     }
 }

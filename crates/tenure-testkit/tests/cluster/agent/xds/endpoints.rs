@@ -14,9 +14,20 @@ use tokio::time::{Instant, sleep};
 use super::client::{Ads, free_address};
 use crate::agent::{SECOND, register, wait_for_ids, wait_for_log, with_ttl};
 
+/// Short enough for instances to be removed within a test.
+pub(super) const GRACE: Duration = Duration::from_secs(30);
+
 pub(super) async fn xds_agent(cluster: &TestCluster, host: &str) -> (TestAgent, SocketAddr) {
     let address = free_address();
-    (cluster.agent_with(host, |settings| settings.xds = Some(address)).await, address)
+    (
+        cluster
+            .agent_with(host, |settings| {
+                settings.xds = Some(address);
+                settings.grace = GRACE;
+            })
+            .await,
+        address,
+    )
 }
 
 pub(super) async fn follow_web(address: SocketAddr) -> Ads {

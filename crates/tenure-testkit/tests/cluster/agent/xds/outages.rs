@@ -10,7 +10,7 @@ use tenure_xds::Kind;
 use tokio::time::{Instant, sleep};
 
 use super::client::Ads;
-use super::endpoints::{delete, follow_web, put, xds_agent};
+use super::endpoints::{GRACE, delete, follow_web, put, xds_agent};
 use crate::agent::{SECOND, keys, register, wait_for_ids, with_ttl};
 
 const OWN: &str = "127.0.0.1:8080 HEALTHY 1";
@@ -26,7 +26,11 @@ const LONG: Duration = Duration::from_secs(70);
 async fn start(size: usize) -> (TestCluster, TestAgent, Ads) {
     let cluster = TestCluster::start_with(size, &[SMALL_QUOTA]).await;
     let (agent, address) = xds_agent(&cluster, "a").await;
-    let other = cluster.agent_with("b", |settings| settings.address = Some("127.0.0.2".into())).await;
+    let other = cluster.agent_with("b", |settings| {
+        settings.address = Some("127.0.0.2".into());
+        settings.grace = GRACE;
+    });
+    let other = other.await;
     register(&agent, with_ttl("1")).await;
     register(&other, with_ttl("2")).await;
     wait_for_ids(&agent, "web?passing", &["1", "2"]).await;
@@ -111,7 +115,6 @@ fn instances_that_expired_in_an_outage_get_time_to_return() {
             assert_quiet(&mut ads, LONG).await;
             assert!(keys(&cluster, "/services/").await.is_empty());
             cluster.heal("a");
-            wait_for_ids(&agent, "web", &["1"]).await;
             eventually("the copy is confirmed", async || agent.metric("list_age_seconds").await < 10.0).await;
             let ended_at = Instant::now();
             if returns {

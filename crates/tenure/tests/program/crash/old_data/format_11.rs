@@ -142,7 +142,8 @@ fn agents_serve_their_saved_copies_and_continue_with_their_instances() {
         assert_eq!(get("/v1/agent/checks").json()[format!("service:web-{number}")]["Status"], status);
         let nodes = get("/v1/catalog/nodes").json();
         let nodes: Vec<_> = nodes.as_array().expect("a list").iter().map(|node| &node["Node"]).collect();
-        assert_eq!(nodes, ["node-1", "node-2", "node-3", "rds-1", "rds-2"]);
+        // `one` is the member of the cluster.
+        assert_eq!(nodes, ["node-1", "node-2", "node-3", "one", "rds-1", "rds-2"]);
         assert!(server.done(&["lease", "ls", "-o", "name"]).contains(lease));
     }
 }

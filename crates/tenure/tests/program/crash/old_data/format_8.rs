@@ -80,6 +80,8 @@ fn an_agent_continues_with_its_directory() {
 
     let address = free_address();
     let flags = ["agent", "--listen", &address, "--dns=0", "--address=192.0.2.7", "--ttl=8760h", &as_root()];
+    // With another grace period, its instances would move to new leases.
+    let flags = [&flags[..], &["--grace=30s"]].concat();
     let files = ["--state-dir", text(&state), "--services", text(&services)];
     let agent = server.spawn(&[&flags[..], &files].concat());
     agent.stderr.wait_for("the agent is listening");
@@ -96,7 +98,7 @@ fn an_agent_continues_with_its_directory() {
         shows(&server, &["lease", "ls"], &instance);
     }
     assert_eq!(get("/v1/agent/service/pg/1").json()["Port"], 5432);
-    assert_eq!(get("/v1/catalog/nodes").json()[0]["Node"], "node-1");
+    assert_eq!(get("/v1/catalog/node/node-1").json()["Node"]["Node"], "node-1");
     assert_checks(&get("/v1/agent/checks").json());
     assert_sessions(&get("/v1/session/list").json());
     assert_keys(&get("/v1/kv/app/?recurse").json());

@@ -94,7 +94,7 @@ impl List {
     }
 
     /// What the list shows under the name of this instance.
-    fn shown(&self, named: &Instance) -> Change {
+    pub(super) fn shown(&self, named: &Instance) -> Change {
         let found = self.instance(&named.service, &named.id);
         // An instance that is not stored yet counts as the newest, because RabbitMQ joins the oldest.
         let next = Revisions { create: self.created_max + 1, modify: self.created_max + 1 };

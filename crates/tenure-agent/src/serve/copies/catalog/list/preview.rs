@@ -11,7 +11,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::List;
 use crate::{
-    serve::{copies::catalog::reload::Reload, instance::CheckedInstance, local::OwnInstance},
+    serve::{instance::CheckedInstance, local::OwnInstance},
     services::Change,
 };
 
@@ -20,7 +20,6 @@ pub(super) struct Preview {
     waiting: BTreeMap<String, BTreeMap<OwnInstance, Option<Arc<CheckedInstance>>>>,
     pub(super) changed: Arc<ServiceQueue>,
     received_at: Option<Instant>,
-    reload: Option<Reload>,
 }
 
 /// Names of services in lower case, for one reader. It has each name at most once.
@@ -47,7 +46,7 @@ impl List {
         let queue = Arc::new(ServiceQueue::default());
         self.services.keys().for_each(|name| queue.add(name));
         let changed = Arc::clone(&queue);
-        self.preview = Some(Preview { waiting: BTreeMap::new(), changed, received_at: None, reload: None });
+        self.preview = Some(Preview { waiting: BTreeMap::new(), changed, received_at: None });
         queue
     }
 
@@ -72,22 +71,21 @@ impl List {
         self.preview.as_ref()?.received_at
     }
 
-    /// The first reload since the last call.
-    pub(in crate::serve) fn take_reload(&mut self) -> Option<Reload> {
-        self.preview.as_mut()?.reload.take()
-    }
-
     pub(in crate::serve) fn note_first_read(&mut self) {
         if let Some(preview) = &mut self.preview {
             preview.received_at = Some(Instant::now());
         }
     }
 
-    pub(in crate::serve) fn add_to_preview(&mut self, changes: &[Change], reload: Option<Reload>) {
-        let Some(preview) = self.preview.as_mut().filter(|_| !changes.is_empty()) else { return };
+    pub(in crate::serve) fn add_to_preview(&mut self, changes: &[Change]) {
+        if !self.has_preview() || changes.is_empty() {
+            return;
+        }
+        // Only the list itself knows whether it keeps a missing instance.
+        let certain = Vec::from_iter(changes.iter().filter(|change| !self.may_keep(change)).cloned());
+        let preview = self.preview.as_mut().expect("it was just checked");
         preview.received_at = Some(Instant::now());
-        preview.reload = preview.reload.take().or(reload);
-        for Change { instance, is_removed, checks, revisions } in changes.iter().cloned() {
+        for Change { instance, is_removed, checks, revisions } in certain {
             let name = OwnInstance::of(&instance);
             let new = (!is_removed).then(|| Arc::new(CheckedInstance::stored(instance, checks, revisions)));
             preview.changed.add(&name.service);

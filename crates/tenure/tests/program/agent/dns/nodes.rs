@@ -1,4 +1,4 @@
-//! The answers of an agent with `--like-consul`, and those for external nodes.
+//! The answers about nodes, and the sizes of answers.
 
 use hickory_proto::rr::RecordType::{PTR, TXT};
 
@@ -8,7 +8,7 @@ use crate::harness::{free_address, is_secured};
 #[test]
 fn records_have_the_names_and_addresses_that_consul_gives_them() {
     let server = Server::start();
-    let agent = Agent::start(&server.admin(), &["--like-consul", "--node=one", "--address=127.0.0.1"]);
+    let agent = Agent::start(&server.admin(), &["--node=one", "--address=127.0.0.1"]);
     let write = |body| agent.put("/v1/catalog/register", body).ok();
     let long = "x".repeat(300);
     // In the secured pass, the agent requires tokens.
@@ -58,29 +58,13 @@ fn records_have_the_names_and_addresses_that_consul_gives_them() {
     );
     write(json!({"Node": "v6", "Address": "10.0.0.2"}));
     assert_eq!(summary(&ask(&agent, "dual.service.consul", AAAA)), NO_DATA);
-
-    expect(
-        &Agent::start(&server.admin(), &["--node=two"]),
-        &[
-            (
-                "db.service.consul",
-                SRV,
-                "NoError @ 1 1 5 0a000001.addr.consul. + 0a000001.addr.consul. 10.0.0.1",
-            ),
-            ("host.node.consul", A, "NoError @ db.test."),
-            ("ext.node.consul", TXT, NO_DATA),
-            ("consul.service.consul", A, NO_NAME),
-            ("1.0.0.10.in-addr.arpa", PTR, "Refused"),
-        ],
-    );
 }
 
 #[test]
 fn a_failed_node_keeps_its_name_and_loses_its_instances() {
     let server = Server::start();
-    let agent = Agent::start(&server.admin(), &["--like-consul", "--node=one"]);
-    let other =
-        Agent::start(&server.admin(), &["--like-consul", "--node=two", "--address=127.0.0.2", "--ttl=2s"]);
+    let agent = Agent::start(&server.admin(), &["--node=one"]);
+    let other = Agent::start(&server.admin(), &["--node=two", "--address=127.0.0.2", "--ttl=2s"]);
     register(&other, json!({"Name": "web"}));
     expect(&agent, &[("web.service.consul", A, "NoError @ 127.0.0.2")]);
     drop(other);
@@ -96,7 +80,7 @@ fn a_large_service_gets_a_subset_that_is_not_marked_as_truncated() {
         "many",
         (0..500).map(|number| format!("10.0.{}.{}:80", number / 256, number % 256)),
     );
-    let agent = Agent::start(&server.admin(), &["--like-consul"]);
+    let agent = Agent::start(&server.admin(), &[]);
     let check = |answer: Message, count| {
         assert_eq!((answer.answers.len(), answer.metadata.truncation), (count, false));
         let targets = answer.answers.iter().filter_map(|one| match &one.data {
@@ -105,8 +89,8 @@ fn a_large_service_gets_a_subset_that_is_not_marked_as_truncated() {
         });
         assert!(targets.eq(answer.additionals.iter().map(|one| &one.name)));
     };
-    check(ask(&agent, "many.service.consul", A), 3);
-    for (kind, size, count) in [(A, 512, 3), (SRV, 512, 3), (A, 1232, 74), (SRV, 1232, 19), (SRV, 8192, 135)]
+    check(ask(&agent, "many.service.consul", A), 29);
+    for (kind, size, count) in [(A, 512, 29), (SRV, 512, 7), (A, 1232, 74), (SRV, 1232, 19), (SRV, 8192, 135)]
     {
         let mut query = query("many.service.consul", kind);
         query.edns.insert(Edns::new()).set_max_payload(size);
@@ -123,7 +107,6 @@ fn a_large_service_gets_a_subset_that_is_not_marked_as_truncated() {
 fn metadata_that_needs_a_token_is_not_served() {
     let server = Server::start();
     let flags = [
-        "--like-consul",
         "--require-tokens",
         "--address=127.0.0.1",
         "--node-meta=rack:secret",
@@ -140,6 +123,6 @@ fn metadata_that_needs_a_token_is_not_served() {
 fn a_member_on_localhost_has_an_address() {
     let url = format!("http://{}", free_address()).replace("127.0.0.1", "localhost");
     let server = Server::start_with(&["--name=m1", "--advertise-client-urls", &url]);
-    let agent = Agent::start(&server.admin(), &["--like-consul"]);
+    let agent = Agent::start(&server.admin(), &[]);
     expect(&agent, &[("m1.node.consul", A, "NoError @ 127.0.0.1")]);
 }

@@ -1,0 +1,109 @@
+//! Consul's sessions on external nodes. Such a node has no agent, so the first agent in the list of nodes ends a session when its node or
+//! one of its checks is removed, or a check is critical.
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+
+use tenure_client::{Get, LeaseId};
+
+use super::{session_invalidation, view};
+use crate::{
+    serve::{
+        consul_store::keys,
+        context::Context,
+        copies::catalog::{List, Scope},
+        problem::Result,
+    },
+    services::{
+        CheckStatus,
+        node::{NodeRecord, record_key},
+    },
+};
+
+/// The checks of an external node and of its instances, by their IDs.
+pub(super) type Checks = BTreeMap<String, CheckStatus>;
+
+/// Asks the cluster, because a copy can lag behind. `None` if there is no such external node.
+pub(super) async fn read_checks(agent: &Context, node: &str) -> Result<Option<Checks>> {
+    let stored = agent.client.get(Get::key(record_key(node))).await?.kvs;
+    let Some(record) = stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external) else {
+        return Ok(None);
+    };
+    Ok(Some(checks(&record, &List::of(agent.services.list_with_checks(None).await?))))
+}
+
+fn checks(node: &NodeRecord, list: &List) -> Checks {
+    let instances = list.checked_instances().filter(|one| view::node(one).eq_ignore_ascii_case(&node.name));
+    let of_instances =
+        instances.flat_map(|one| one.checks()).map(|check| (check.id.into_owned(), check.status));
+    of_instances.chain(node.checks.iter().map(|check| (check.id.to_string(), check.status))).collect()
+}
+
+pub(in crate::serve) async fn run(agent: Arc<Context>) {
+    session_invalidation::repeat(&agent, watch).await;
+}
+
+async fn watch(agent: &Context) -> Result<Infallible> {
+    let mut nodes = agent.nodes.subscribe();
+    let mut own = agent.nodes.subscribe_to_own();
+    loop {
+        let mut while_first_is = async |is_first| {
+            while agent.nodes.is_first() == is_first {
+                tokio::select! {
+                    _ = nodes.changed() => {}
+                    _ = own.changed() => {}
+                }
+            }
+        };
+        while_first_is(false).await;
+        tokio::select! {
+            Err(problem) = watch_as_first(agent) => return Err(problem),
+            () = while_first_is(true) => {}
+        }
+    }
+}
+
+async fn watch_as_first(agent: &Context) -> Result<Infallible> {
+    let copy = agent.client.cache(keys::EXTERNAL_SESSIONS).open().await?;
+    // It also reports the changes of nodes.
+    let mut changes = agent.catalog.subscribe(Scope::Everything);
+    loop {
+        changes.index.mark_unchanged();
+        let sessions = copy.list(keys::EXTERNAL_SESSIONS).await?;
+        let mut by_node = BTreeMap::<_, Vec<_>>::new();
+        for session in &sessions.value {
+            let ids: Vec<String> = serde_json::from_slice(&session.value).unwrap_or_default();
+            by_node
+                .entry(keys::node_of_external_session(&session.key))
+                .or_default()
+                .push((LeaseId(session.lease), ids));
+        }
+        for (node, sessions) in by_node {
+            let member = agent.nodes.member(node).filter(|member| member.record.is_external);
+            let copied = member.map(|member| checks(&member.record, &agent.catalog.list()));
+            if !failed(&sessions, copied.as_ref()).is_empty() {
+                for (reason, leases) in failed(&sessions, read_checks(agent, node).await?.as_ref()) {
+                    session_invalidation::end(agent, &leases, &reason).await?;
+                }
+            }
+        }
+        tokio::select! {
+            () = copy.changed(sessions.revision) => {}
+            _ = changes.index.changed(), if !sessions.value.is_empty() => {}
+        }
+    }
+}
+
+/// The leases of the sessions that must end, by the reason.
+fn failed(sessions: &[(LeaseId, Vec<String>)], checks: Option<&Checks>) -> BTreeMap<String, Vec<LeaseId>> {
+    let mut failed = BTreeMap::<_, Vec<_>>::new();
+    for (lease, ids) in sessions {
+        let reason = match checks {
+            None => Some("its node was removed".to_owned()),
+            Some(checks) => session_invalidation::reason(ids, |id| checks.get(id).copied()),
+        };
+        if let Some(reason) = reason {
+            failed.entry(reason).or_default().push(*lease);
+        }
+    }
+    failed
+}
