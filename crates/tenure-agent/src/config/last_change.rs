@@ -14,6 +14,8 @@ pub(super) struct LastChange(HashMap<String, Searched>);
 struct Searched {
     position: String,
     revision: Option<i64>,
+    /// The revision of the first read that found events missing. An override may have ended at any time before it.
+    unknown_until: Option<i64>,
 }
 
 impl LastChange {
@@ -23,13 +25,22 @@ impl LastChange {
         let mut last = 0;
         for layer in &complete.layers {
             let searched = self.0.entry(layer.set.clone()).or_default();
-            match searched.advance(client, &layer.set).await {
-                Ok(()) => {}
+            let has_gaps = match searched.advance(client, &layer.set).await {
+                Ok(has_gaps) => has_gaps,
                 Err(error) if error.is_transient() => return Err(error),
-                // etcd and older servers have no timeline.
-                Err(_) => *searched = Searched::default(),
+                // etcd has no timeline.
+                Err(_) => {
+                    *searched = Searched { unknown_until: searched.unknown_until, ..Searched::default() };
+                    true
+                }
+            };
+            if has_gaps {
+                searched.unknown_until.get_or_insert(complete.revision);
             }
-            let unrecorded = if layer.overrides.is_empty() { 0 } else { complete.revision };
+            let unrecorded = match layer.overrides.is_empty() {
+                true => searched.unknown_until.unwrap_or(0),
+                false => complete.revision,
+            };
             last = last.max(layer.mod_revision).max(searched.revision.unwrap_or(unrecorded));
         }
         // The timeline was read after the set.
@@ -38,7 +49,8 @@ impl LastChange {
 }
 
 impl Searched {
-    async fn advance(&mut self, client: &Client, set: &str) -> Result<(), ClientError> {
+    /// Returns whether the timeline has gaps.
+    async fn advance(&mut self, client: &Client, set: &str) -> Result<bool, ClientError> {
         let newest = |after: &str| ListEventsRequest {
             kinds: vec!["override_set".to_owned(), "override_ended".to_owned()],
             key_prefix: overrides_key(set, "").into(),
@@ -59,6 +71,6 @@ impl Searched {
                 Some(if change.revision == 0 { change.compacted_revision } else { change.revision });
         }
         self.position = page.position;
-        Ok(())
+        Ok(!page.gaps.is_empty())
     }
 }

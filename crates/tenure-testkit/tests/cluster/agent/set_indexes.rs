@@ -100,6 +100,30 @@ fn after_a_compaction_a_moving_client_neither_misses_a_change_nor_spins() {
 }
 
 #[test]
+fn the_end_of_an_override_is_noticed_after_the_timeline_has_dropped_it() {
+    simulate(async || {
+        let (cluster, shop, a) = start().await;
+        turn_on(&shop).await;
+        shop.put(&Author::default(), "workers", json!(4)).await.unwrap();
+        sleep(SECOND).await;
+        let outdated = a.get(MODE).await.index();
+        shop.end_override("mode").await.unwrap();
+        let busy = ConfigSet::new(&cluster.admin(), "busy").unwrap();
+        busy.put(&Author::default(), "text", json!("")).await.unwrap();
+        for _ in 0..3_000 {
+            busy.put_for(&Author::default(), "text", &json!("x".repeat(4_000)), HOUR).await.unwrap();
+        }
+        let b = cluster.agent("b").await;
+        let (seen, value, seconds) = poll(&b, outdated).await;
+        assert!(seen > outdated && value == "off" && seconds == 0);
+        write_other_key(&cluster).await;
+        for agent in [&b, &a, &b] {
+            assert_eq!(poll(agent, seen).await, (seen, "off".into(), 20));
+        }
+    });
+}
+
+#[test]
 fn an_agent_that_lags_holds_the_query_and_reports_the_end_of_an_override_that_it_never_saw() {
     simulate(async || {
         let (cluster, shop, a) = start().await;
