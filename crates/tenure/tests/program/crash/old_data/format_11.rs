@@ -140,10 +140,11 @@ fn agents_serve_their_saved_copies_and_continue_with_their_instances() {
         server.restart();
         wait_for("the agent is healthy", || get("/health").status == 200);
         assert_eq!(get("/v1/agent/checks").json()[format!("service:web-{number}")]["Status"], status);
+        // The agent reads the members of the cluster apart from the services, and repeats that once a second.
+        wait_for("the member is a node", || !get("/v1/catalog/node/default").json().is_null());
         let nodes = get("/v1/catalog/nodes").json();
         let nodes: Vec<_> = nodes.as_array().expect("a list").iter().map(|node| &node["Node"]).collect();
-        // `one` is the member of the cluster.
-        assert_eq!(nodes, ["node-1", "node-2", "node-3", "one", "rds-1", "rds-2"]);
+        assert_eq!(nodes, ["default", "node-1", "node-2", "node-3", "rds-1", "rds-2"]);
         assert!(server.done(&["lease", "ls", "-o", "name"]).contains(lease));
     }
 }
