@@ -31,13 +31,12 @@ const NAMES: &str = "
 
 type Test = fn(&Value) -> bool;
 
-/// With these, Consul keeps some callers away from its HTTP API. Each has a path, and a test of its value.
-const RESTRICTIONS: [(&[&str], Test); 12] = [
+/// With these, Consul keeps some callers away from its HTTP API. Each has a path, and a test of its value. The general
+/// `verify_incoming` is not among them: it leaves the port for plain HTTP open, unless another of these closes it.
+const RESTRICTIONS: [(&[&str], Test); 10] = [
     (&["acl", "default_policy"], denies),
     (&["acl_default_policy"], denies),
-    (&["verify_incoming"], is_set),
     (&["verify_incoming_https"], is_set),
-    (&["tls", "defaults", "verify_incoming"], is_set),
     (&["tls", "https", "verify_incoming"], is_set),
     (&["http_config", "block_endpoints"], is_set),
     (&["http_config", "allow_write_http_from"], is_set),
@@ -96,7 +95,7 @@ mod tests {
 
     #[test]
     fn a_setting_is_refused_only_if_ignoring_it_would_open_access() {
-        let open = r#"{"acl": {"enabled": true, "default_policy": "allow"}, "server": false, "verify_incoming": false}"#;
+        let open = r#"{"acl": {"enabled": true, "default_policy": "allow"}, "server": false, "verify_incoming": true}"#;
         assert_eq!(taken(open, false).unwrap(), ["acl", "server", "verify_incoming"]);
         for (json, name) in [
             (r#"{"acl": [{"enabled": true}, {"default_policy": "deny"}]}"#, "acl.default_policy"),
