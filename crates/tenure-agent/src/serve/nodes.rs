@@ -11,7 +11,7 @@ mod roster;
 use std::{
     collections::BTreeSet,
     convert::Infallible,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -76,6 +76,8 @@ pub(super) struct Nodes {
     roster: Mutex<Roster>,
     /// Whether the agent's user may read only the keys of running agents.
     lacks_records: watch::Sender<bool>,
+    /// See [`Node::lacks_sessions`].
+    lacks_sessions: AtomicBool,
     /// The revision of `roster`, or 0 before the first read.
     revision: watch::Sender<i64>,
     members: watch::Sender<Members>,
@@ -99,6 +101,7 @@ impl Nodes {
             ttl: settings.ttl,
             is_node: settings.is_node(),
             is_needed: watch::Sender::new(!settings.joins_lazily),
+            lacks_sessions: AtomicBool::new(false),
             own: watch::Sender::new(None),
             loss: watch::Sender::new(None),
             roster: Mutex::default(),
@@ -237,10 +240,10 @@ impl Nodes {
         self.roster().members().iter().filter(|one| one.is_down()).map(|one| one.record.clone()).collect()
     }
 
-    /// Whether this is the first running agent in the list, which cleans up sessions for the whole cluster. If a full store keeps all
-    /// agents out of the list, each counts as the first.
+    /// Whether this is the first running agent in the list that may end sessions. It does so for the whole cluster. If a full store keeps
+    /// all agents out of the list, each counts as the first.
     pub(super) fn is_first(&self) -> bool {
-        match (&*self.own.borrow(), self.roster().agents().next()) {
+        match (&*self.own.borrow(), self.roster().agents().find(|agent| !agent.lacks_sessions)) {
             (Some(Ok(lease)), Some(first)) => lease.0 == first.lease,
             (Some(Err(problem)), None) => problem.is_store_full(),
             _ => false,

@@ -39,6 +39,9 @@ pub(crate) struct Node {
     /// It renews its lease every few seconds, and does not share its name. Older agents did not always set this.
     #[serde(default)]
     pub(crate) guards_name: bool,
+    /// Its user may not read Consul's sessions, so another agent must end them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lacks_sessions: bool,
     #[serde(skip)]
     pub(crate) lease: i64,
 }

@@ -24,18 +24,33 @@ pub(super) type Checks = BTreeMap<String, CheckStatus>;
 
 /// Asks the cluster, because a copy can lag behind. `None` if there is no such external node.
 pub(super) async fn read_checks(agent: &Context, node: &str) -> Result<Option<Checks>> {
-    let stored = agent.client.get(Get::key(record_key(node))).await?.kvs;
-    let Some(record) = stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external) else {
-        return Ok(None);
-    };
-    Ok(Some(checks(&record, &List::of(agent.services.list_with_checks(None).await?))))
+    Ok(read_all_checks(agent, &[node]).await?.into_values().next())
 }
 
-fn checks(node: &NodeRecord, list: &List) -> Checks {
-    let instances = list.checked_instances().filter(|one| view::node(one).eq_ignore_ascii_case(&node.name));
-    let of_instances =
-        instances.flat_map(|one| one.checks()).map(|check| (check.id.into_owned(), check.status));
-    of_instances.chain(node.checks.iter().map(|check| (check.id.to_string(), check.status))).collect()
+async fn read_all_checks(agent: &Context, nodes: &[&str]) -> Result<BTreeMap<String, Checks>> {
+    let mut records = Vec::new();
+    for node in nodes {
+        let stored = agent.client.get(Get::key(record_key(node))).await?.kvs;
+        records.extend(stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external));
+    }
+    if records.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    Ok(checks(records.iter(), &List::of(agent.services.list_with_checks(None).await?)))
+}
+
+/// The checks of each node, by its name in lower case.
+fn checks<'a>(nodes: impl Iterator<Item = &'a NodeRecord>, list: &List) -> BTreeMap<String, Checks> {
+    let own = |node: &NodeRecord| node.checks.iter().map(|one| (one.id.to_string(), one.status)).collect();
+    let mut all: BTreeMap<_, Checks> = nodes.map(|node| (node.name.to_lowercase(), own(node))).collect();
+    for instance in list.checked_instances() {
+        if let Some(checks) = all.get_mut(&view::node(instance).to_lowercase()) {
+            for check in instance.checks() {
+                checks.entry(check.id.into_owned()).or_insert(check.status);
+            }
+        }
+    }
+    all
 }
 
 pub(in crate::serve) async fn run(agent: Arc<Context>) {
@@ -77,13 +92,16 @@ async fn watch_as_first(agent: &Context) -> Result<Infallible> {
                 .or_default()
                 .push((LeaseId(session.lease), ids));
         }
+        if !by_node.is_empty() {
+            let members = Vec::from_iter(by_node.keys().filter_map(|node| agent.nodes.member(node)));
+            let records = members.iter().map(|member| &member.record).filter(|record| record.is_external);
+            let copied = checks(records, &agent.catalog.list());
+            by_node.retain(|node, sessions| !failed(sessions, copied.get(*node)).is_empty());
+        }
+        let stored = read_all_checks(agent, &Vec::from_iter(by_node.keys().copied())).await?;
         for (node, sessions) in by_node {
-            let member = agent.nodes.member(node).filter(|member| member.record.is_external);
-            let copied = member.map(|member| checks(&member.record, &agent.catalog.list()));
-            if !failed(&sessions, copied.as_ref()).is_empty() {
-                for (reason, leases) in failed(&sessions, read_checks(agent, node).await?.as_ref()) {
-                    session_invalidation::end(agent, &leases, &reason).await?;
-                }
+            for (reason, leases) in failed(&sessions, stored.get(node)) {
+                session_invalidation::end(agent, &leases, &reason).await?;
             }
         }
         tokio::select! {

@@ -1,5 +1,7 @@
 //! Adds this agent to the list of nodes, and keeps its key and its record up to date.
 
+use std::sync::atomic::Ordering;
+
 use tenure_client::{AnyGrant, Compare, Get, LeaseId, Put, Txn, leases::NewLease};
 use tokio::time::{sleep, timeout};
 
@@ -18,6 +20,11 @@ impl Nodes {
         if !*self.is_needed.borrow() && !self.has_sessions().await? {
             self.until_needed().await;
         }
+        let lacks_sessions = match self.client.get(Get::key(SESSIONS)).await {
+            Err(error) if error.is_permission_denied() => true,
+            response => response.map(|_| false)?,
+        };
+        self.lacks_sessions.store(lacks_sessions, Ordering::Relaxed);
         let (grant, alive) = loop {
             let stored =
                 self.client.get(Get::key(key(&self.local.node.name))).await?.kvs.pop().unwrap_or_default();
@@ -163,6 +170,7 @@ impl Nodes {
             id: node.identity.id.clone(),
             directory: node.identity.directory.clone(),
             guards_name: true,
+            lacks_sessions: self.lacks_sessions.load(Ordering::Relaxed),
             lease: lease.0,
         }
     }

@@ -114,6 +114,33 @@ fn a_session_of_an_external_node_ends_with_its_check_or_its_node() {
 }
 
 #[test]
+fn an_agent_that_may_not_end_sessions_leaves_that_to_the_next() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let (own, all) = tenure_agent::services::node_key_ranges("a");
+        let ann = cluster.add_user("ann", [&own[..], &[all]].concat()).await;
+        let _limited = cluster.agent_as("a", ann, |_| {}).await;
+        let agent = cluster.agent_as("b", tenure_client::Login::password("root", "root"), |_| {}).await;
+        agent.put("/v1/catalog/register", json!({"Node": "printer", "Address": "192.0.2.9"})).await.ok();
+        agent.put("/v1/session/create", json!({"Node": "printer", "NodeChecks": []})).await.ok();
+        sleep(SECOND).await;
+        assert!(
+            agent
+                .get("/v1/agent/members")
+                .await
+                .json()
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|one| one["Name"] == "a")
+        );
+        agent.put("/v1/catalog/deregister", json!({"Node": "printer"})).await.ok();
+        sleep(SECOND).await;
+        assert_eq!(agent.get("/v1/session/list").await.json(), json!([]));
+    });
+}
+
+#[test]
 fn a_stopping_agent_answers_its_running_requests() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
