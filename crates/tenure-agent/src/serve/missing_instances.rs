@@ -4,15 +4,16 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io, iter, mem,
-    net::{IpAddr, Ipv6Addr},
+    net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs},
     sync::Arc,
     time::Duration,
 };
 
 use tenure_client::{Put, leases::ListRequest};
 use tokio::{
-    net::{TcpStream, lookup_host},
-    task::JoinSet,
+    net::TcpStream,
+    sync::Semaphore,
+    task::{JoinSet, spawn_blocking},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
 
@@ -31,6 +32,14 @@ const PROBES_PER_TICK_MAX: usize = 64;
 
 /// It allows for one lost packet, which TCP repeats after 1 s.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The resolver cannot be interrupted, so a lookup keeps its thread after the probe's timeout.
+const LOOKUPS_MAX: usize = 16;
+
+/// Each pass visits all missing instances, so it waits this long for more findings.
+const BATCH_PAUSE: Duration = Duration::from_millis(25);
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
 
@@ -58,13 +67,17 @@ async fn gather(agent: &Arc<Context>) {
     let mut cut_off_since = None;
     let mut probes_left = 0;
     let mut reads_removals = false;
+    let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
     agent.catalog.until_started().await;
     loop {
         let mut findings = Vec::new();
         tokio::select! {
             _ = ticks.tick() => probes_left = PROBES_PER_TICK_MAX,
             () = agent.catalog.missing_changed.notified() => {}
-            Some(finding) = tasks.join_next() => findings.push(finding),
+            Some(finding) = tasks.join_next() => {
+                findings.push(finding);
+                sleep(BATCH_PAUSE).await;
+            }
         }
         findings.extend(iter::from_fn(|| tasks.try_join_next()));
         look_for_outage(agent, &mut cut_off_since);
@@ -98,8 +111,9 @@ async fn gather(agent: &Arc<Context>) {
         for instance in list.start_probes(probes_left) {
             probes_left -= 1;
             let reach = Arc::clone(&agent.local.node.reach);
+            let lookups = Arc::clone(&lookups);
             tasks.spawn(async move {
-                let result = timeout(PROBE_TIMEOUT, probe(&instance, &reach)).await;
+                let result = timeout(PROBE_TIMEOUT, probe(&instance, &reach, lookups)).await;
                 Finding::Probe(Box::new(instance), result.ok().flatten().unwrap_or(ProbeResult::Unknown))
             });
         }
@@ -143,10 +157,21 @@ fn look_for_outage(agent: &Context, cut_off_since: &mut Option<Instant>) {
 }
 
 /// Opens a connection to the registered address and port, and closes it without sending anything.
-async fn probe(instance: &Instance, reach: &Reach) -> Option<ProbeResult> {
-    let host = instance.record.address.trim_matches(['[', ']']);
-    let addresses = lookup_host((host, instance.record.port?)).await.ok()?;
-    let addresses = Vec::from_iter(addresses.filter(|address| may_probe(address.ip(), reach)));
+async fn probe(instance: &Instance, reach: &Reach, lookups: Arc<Semaphore>) -> Option<ProbeResult> {
+    let host = instance.record.address.trim_matches(['[', ']']).to_owned();
+    let port = instance.record.port?;
+    let mut addresses = match host.parse() {
+        Ok(address) => vec![SocketAddr::new(address, port)],
+        Err(_) => {
+            let permit = lookups.acquire_owned().await.ok()?;
+            let look_up = move || {
+                let _permit = permit;
+                (host, port).to_socket_addrs()
+            };
+            spawn_blocking(look_up).await.ok()?.ok()?.collect()
+        }
+    };
+    addresses.retain(|address| may_probe(address.ip(), reach));
     match TcpStream::connect(&addresses[..]).await {
         Ok(_) => Some(ProbeResult::Accepted),
         Err(error) => (error.kind() == io::ErrorKind::ConnectionRefused).then_some(ProbeResult::Refused),
@@ -163,15 +188,23 @@ fn may_probe(address: IpAddr, reach: &Reach) -> bool {
     }
 }
 
-/// Reads from the cluster's ended leases why it has removed these instances.
-async fn explain(agent: Arc<Context>, removed: BTreeSet<OwnInstance>) -> Finding {
-    let request = |service| ListRequest {
+/// Reads from the cluster's ended leases why it has removed these instances. It omits those for which it should be called again.
+async fn explain(agent: Arc<Context>, mut removed: BTreeSet<OwnInstance>) -> Finding {
+    let request = |service: &str| ListRequest {
         key_prefix: format!("{INSTANCES}{service}/").into(),
         ..Removal::request(Removal::COUNT_MAX)
     };
     let mut causes = BTreeMap::new();
-    for service in BTreeSet::from_iter(removed.iter().map(|name| &name.service)) {
-        let Ok(ended) = agent.client.first_leases(request(service)).await else { continue };
+    for service in BTreeSet::from_iter(removed.iter().map(|name| name.service.clone())) {
+        let ended = match agent.client.first_leases(request(&service)).await {
+            Ok(ended) => ended,
+            Err(error) if error.is_transient() => {
+                removed.retain(|name| name.service < service);
+                sleep(RETRY_PAUSE).await;
+                break;
+            }
+            Err(_) => continue,
+        };
         // The newest come first.
         for Removal { service, id, why, .. } in ended.leases.iter().flat_map(Removal::all_of) {
             let cause = if why == Why::Expired { Cause::Expired } else { Cause::Requested };

@@ -1,7 +1,7 @@
 //! The service `consul`, in which Consul lists its servers. Its instances are the members of the cluster.
 //!
-//! The cluster does not store these instances, so libraries and agents without the flag do not see them. Members have no leases, so each
-//! agent checks for itself whether they answer.
+//! The cluster does not store these instances, so libraries do not see them. Members have no leases, so each agent
+//! checks for itself whether they answer.
 
 use std::{
     collections::BTreeMap,

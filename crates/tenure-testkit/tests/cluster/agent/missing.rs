@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::seq::SliceRandom;
 use serde_json::{Value, json};
 use tenure_agent::services::{Registration, Service, Services};
+use tenure_client::{Get, LeaseId};
 use tenure_testkit::{TestAgent, TestCluster, simulate};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -140,6 +141,26 @@ fn instances_of_dead_agents_stay_listed_although_others_mark_them_and_all_agents
         let [one, other] =
             [asked.get("/v1/health/service/web").await, idle.get("/v1/health/service/web").await];
         assert_eq!((one.index(), one.body), (other.index(), other.body));
+    });
+}
+
+#[test]
+fn marked_instances_stay_listed_until_their_agents_have_rewritten_them() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let (port, _socket) = listen();
+        let [asked, _idle] = [cluster.agent("asked").await, cluster.agent("idle").await];
+        for host in ["a", "b", "c"] {
+            register(&cluster.agent(host).await, json!({"Name": "web", "ID": host, "Port": port})).await;
+            cluster.kill(host);
+        }
+        assert!(fewest_during(&asked, MINUTE).await > 0);
+        // This is the moment of a repair: the leases are renewed, but the values still have the mark.
+        let admin = cluster.admin();
+        let keys = admin.get(Get::prefix("/services/web/")).await.unwrap().kvs;
+        assert!(keys.iter().all(|key| String::from_utf8_lossy(&key.value).contains("unreachable")));
+        admin.renew_any(&Vec::from_iter(keys.iter().map(|key| LeaseId(key.lease)))).await.unwrap();
+        assert_eq!(fewest_during(&asked, 2 * SECOND).await, 3);
     });
 }
 

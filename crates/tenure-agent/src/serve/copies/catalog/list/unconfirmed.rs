@@ -56,11 +56,13 @@ impl Recovery {
 impl List {
     /// Whether the list may keep showing the instance after this change.
     pub(super) fn may_keep(&self, Change { instance, is_removed, .. }: &Change) -> bool {
-        let has_failed =
-            instance.record.health == Health::Critical && instance.record.output != abandoned::OUTPUT;
+        let is_critical = instance.record.health == Health::Critical;
+        // After a repair, its lease can be renewed before its agent has removed this mark.
+        let is_marked = is_critical && instance.record.output == abandoned::OUTPUT;
+        let is_silent = is_marked || instance.state == State::Late && !is_critical;
         match is_removed {
             true => self.recovery.is_ongoing() || self.absence(instance).is_some(),
-            false => instance.state == State::Late && instance.maintenance.is_none() && !has_failed,
+            false => is_silent && instance.maintenance.is_none(),
         }
     }
 
