@@ -354,8 +354,16 @@ impl Nodes {
             names.extend(self.members().iter().map(|saved| saved.record.name.to_lowercase()));
         }
         let members: Members = members.map(|member| self.pinned(member)).collect();
-        if self.members() != members {
-            self.members.send_replace(members);
+        if self.members() == members {
+            return;
+        }
+        let old = self.members.send_replace(Arc::clone(&members));
+        let [old, new] =
+            [&old, &members].map(|all| all.iter().map(|one| (&one.record, one.status, &one.checks)));
+        // After an outage, the agent's own node gets a new lease and new revisions. That alone wakes no query.
+        if *self.is_own_pinned.borrow() && old.eq(new) {
+            self.catalog.list().drop_responses();
+        } else {
             self.catalog.list().note_change_of_nodes(&names);
         }
     }

@@ -272,7 +272,7 @@ impl List {
         self.indexes.note_change(scope);
     }
 
-    pub(super) fn drop_responses(&mut self) {
+    pub(in crate::serve) fn drop_responses(&mut self) {
         self.services.values_mut().for_each(|listing| listing.responses = Default::default());
     }
 

@@ -70,7 +70,8 @@ impl List {
     pub(super) fn apply_or_keep(&mut self, listed: Change) {
         let name = OwnInstance::of(&listed.instance);
         let key = name.service.to_ascii_lowercase();
-        let may_keep = self.may_keep(&listed);
+        // The agent itself confirms a pinned instance.
+        let may_keep = self.may_keep(&listed) && !self.pins.contains_key(&name);
         let earlier = self.missing.get_mut(&key).and_then(|missing| missing.instances.remove(&name));
         let absence = match earlier {
             _ if !may_keep => None,
