@@ -9,6 +9,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Predicate;
 
 /**
@@ -26,18 +27,33 @@ final class Recovery {
     /** How long an instance can stay healthy after the copy has lost it. On a flapping link, the recovery never ends. */
     private static final long KEPT_FOR_MAX = 2 * CATCH_UP_TIME;
 
+    private final ReentrantLock mutex = new ReentrantLock();
     private long endsAt;
     /** When each kept instance was first late or missing. */
     private Map<ByteString, Long> keptSince = new HashMap<>();
 
-    synchronized void lookForOutage(long age, long now) {
-        if (age >= OUTDATED_AFTER) {
-            endsAt = Math.max(endsAt, now + Math.min(age, CATCH_UP_TIME));
+    void lookForOutage(long age, long now) {
+        mutex.lock();
+        try {
+            if (age >= OUTDATED_AFTER) {
+                endsAt = Math.max(endsAt, now + Math.min(age, CATCH_UP_TIME));
+            }
+        } finally {
+            mutex.unlock();
         }
     }
 
     /** Returns a list with the instances that are kept, or {@code listed} itself if there are none. */
-    synchronized List<Instance> restore(List<Instance> healthyBefore, List<Instance> listed, Predicate<Instance> hasMaintenance, long now) {
+    List<Instance> restore(List<Instance> healthyBefore, List<Instance> listed, Predicate<Instance> hasMaintenance, long now) {
+        mutex.lock();
+        try {
+            return withKept(healthyBefore, listed, hasMaintenance, now);
+        } finally {
+            mutex.unlock();
+        }
+    }
+
+    private List<Instance> withKept(List<Instance> healthyBefore, List<Instance> listed, Predicate<Instance> hasMaintenance, long now) {
         Map<ByteString, Long> earlier = keptSince;
         keptSince = new HashMap<>();
         if (now >= endsAt) {
