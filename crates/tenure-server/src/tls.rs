@@ -35,7 +35,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client};
 use self::explain::explained;
 use self::pem::FileHash;
 use self::revocation::{OpenConnections, Revocation};
-use self::rustls_configs::RustlsConfigs;
+use self::rustls_configs::{OwnKeys, RustlsConfigs};
 use crate::config::TlsConfig;
 use crate::telemetry::log_limiter::LogLimiter;
 
@@ -108,7 +108,7 @@ impl Tls {
             None => Some(certificate::generate(&config.own_hostnames, config.self_signed_years)?),
         };
         let file_hashes = file_hashes(config);
-        let configs = RustlsConfigs::load(config, generated.as_ref())?;
+        let configs = RustlsConfigs::load(config, OwnKeys::read(config, generated.as_ref())?)?;
         let current = Mutex::new(Current { configs, file_hashes, checked: Instant::now() });
         Ok(Tls {
             config: config.clone(),
@@ -211,22 +211,34 @@ impl Tls {
             let file_hashes = file_hashes(&self.config);
             if file_hashes != current.file_hashes {
                 current.file_hashes = file_hashes;
-                match RustlsConfigs::load(&self.config, self.generated.as_ref()) {
-                    Ok(configs)
-                        if configs.has_expired(&self.config)
-                            && !current.configs.has_expired(&self.config) =>
-                    {
-                        tracing::error!("the changed TLS files are not used: their certificate has expired");
-                    }
-                    Ok(configs) => {
-                        current.configs = configs;
-                        tracing::info!("new connections use the changed TLS files");
-                    }
-                    Err(error) => tracing::error!("the changed TLS files are not used: {error:#}"),
-                }
+                self.reload(&mut current.configs);
             }
         }
         current
+    }
+
+    fn reload(&self, configs: &mut RustlsConfigs) {
+        let load = |keys| RustlsConfigs::load(&self.config, keys);
+        let why = match OwnKeys::read(&self.config, self.generated.as_ref()).and_then(load) {
+            Ok(new) if new.has_expired(&self.config) && !configs.has_expired(&self.config) => {
+                "their certificate has expired".to_owned()
+            }
+            Ok(new) => {
+                *configs = new;
+                return tracing::info!("new connections use the changed TLS files");
+            }
+            Err(error) => format!("{error:#}"),
+        };
+        tracing::error!("the changed TLS files are not used: {why}");
+        // A revocation must not wait until the server's own certificate is repaired.
+        if self.config.ca.is_some()
+            && let Ok(new) = load(configs.keys.clone())
+        {
+            *configs = new;
+            tracing::info!(
+                "new connections use the previous certificate, with the current CA and revocation list"
+            );
+        }
     }
 }
 

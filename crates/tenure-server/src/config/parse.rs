@@ -196,6 +196,10 @@ const OF_OTHERS: [&str; 12] = [
 /// A variable of etcd that is not a flag. It lets etcd run on untested architectures.
 const NO_FLAG_OF_ETCD: &str = "UNSUPPORTED_ARCH";
 
+/// Before version 3.4, these variables made etcd require certificates. Each comes with the flag that does so now.
+const REMOVED_FROM_ETCD: [(&str, &str); 2] =
+    [("CA_FILE", "trusted-ca-file"), ("PEER_CA_FILE", "peer-trusted-ca-file")];
+
 /// Without these paths, the server would start on other data, or with other settings.
 const DECISIVE_PATHS: [&str; 2] = ["data-dir", "config-file"];
 
@@ -221,6 +225,14 @@ fn from_env(values: &mut Values, env: impl IntoIterator<Item = (String, String)>
         }
     }
     for (prefix, name) in unknown {
+        if let Some((_, flag)) = REMOVED_FROM_ETCD.iter().find(|(old, _)| prefix == "ETCD_" && *old == name)
+            && values.get(flags::find(flag).expect("it is in the table")).is_none()
+        {
+            values
+                .hazards
+                .push(format!("{prefix}{name} has no effect; set --{flag}, or remove the variable"));
+            continue;
+        }
         let messages =
             if is_dangerous_typo(values, name) { &mut values.hazards } else { &mut values.warnings };
         messages.extend(unknown_variable(prefix, name));

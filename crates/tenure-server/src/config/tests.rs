@@ -622,6 +622,23 @@ fn the_environment_comes_after_flags_and_ours_before_etcds() {
 }
 
 #[test]
+fn a_variable_that_made_old_versions_of_etcd_require_certificates_is_refused() {
+    for (name, flag) in
+        [("ETCD_CA_FILE", "--trusted-ca-file"), ("ETCD_PEER_CA_FILE", "--peer-trusted-ca-file")]
+    {
+        let error = read(&[], &[(name, "ca.pem")]).expect_err(name).to_string();
+        assert!(error.contains(&format!("{name} has no effect; set {flag}")), "{error}");
+    }
+}
+
+#[test]
+fn an_empty_data_dir_in_a_file_is_a_hazard_but_the_key_alone_is_not() {
+    let hazards = |text: &str| parse::from_file("f", text.as_bytes(), Layout::Tenure).hazards;
+    assert!(hazards("data-dir: ''")[0].contains("data-dir is empty"));
+    assert!(hazards("data-dir:").is_empty());
+}
+
+#[test]
 fn a_misspelt_variable_of_ours_is_named_and_those_of_others_are_left_alone() {
     for typo in ["TENURE_DATA_DIRR", "ETCD_CLIENT_CERT_AUHT", "TENURE_TRUSTED_CA_FLE", "TENURE_CONFIG_FIEL"] {
         let error = read(&[], &[(typo, "x")]).expect_err(typo).to_string();

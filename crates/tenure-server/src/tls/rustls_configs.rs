@@ -21,6 +21,7 @@ use super::{certificate, suites};
 use crate::config::{MEMBERS, TlsConfig, TlsVersion};
 
 pub(super) struct RustlsConfigs {
+    pub(super) keys: OwnKeys,
     parts: ServerParts,
     server: Arc<ServerConfig>,
     sessions: Arc<Sessions>,
@@ -37,22 +38,33 @@ struct ServerParts {
     trust: Option<Arc<Trust>>,
 }
 
-impl RustlsConfigs {
-    pub(super) fn load(
-        config: &TlsConfig,
-        generated: Option<&Arc<CertifiedKey>>,
-    ) -> anyhow::Result<RustlsConfigs> {
+/// The certificates that this server shows, with their keys.
+#[derive(Clone)]
+pub(super) struct OwnKeys {
+    server: Arc<CertifiedKey>,
+    /// `None` if it also shows `server` when it connects.
+    client: Option<Arc<CertifiedKey>>,
+}
+
+impl OwnKeys {
+    pub(super) fn read(config: &TlsConfig, generated: Option<&Arc<CertifiedKey>>) -> anyhow::Result<OwnKeys> {
         let flags = config.flags;
-        let own = match &config.certificate {
+        let server = match &config.certificate {
             Some(files) => certificate::read((flags.certificate, flags.key), files)?,
             None => generated.cloned().context("there is no certificate")?,
         };
         let client_flags = (flags.own_client_certificate, flags.own_client_key);
-        let own_client = config
-            .own_client_certificate
-            .as_ref()
-            .map(|files| certificate::read(client_flags, files))
-            .transpose()?;
+        let client =
+            config.own_client_certificate.as_ref().map(|files| certificate::read(client_flags, files));
+        Ok(OwnKeys { server, client: client.transpose()? })
+    }
+}
+
+impl RustlsConfigs {
+    /// Reads the CA and the revocation list.
+    pub(super) fn load(config: &TlsConfig, keys: OwnKeys) -> anyhow::Result<RustlsConfigs> {
+        let flags = config.flags;
+        let OwnKeys { server: own, client: own_client } = keys.clone();
         let allowed = allowed_names(config, [&own, own_client.as_ref().unwrap_or(&own)]);
         let trust = config.ca.as_ref().map(|ca| trust(config, ca, allowed)).transpose()?.map(Arc::new);
         certificate::log_if_unfit(flags.certificate, &own, Role::Server);
@@ -76,7 +88,7 @@ impl RustlsConfigs {
         let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions)?;
         let parts = ServerParts { builder, own, trust };
         let (server, sessions) = parts.with_new_sessions();
-        Ok(RustlsConfigs { parts, server, sessions, client, expiries })
+        Ok(RustlsConfigs { keys, parts, server, sessions, client, expiries })
     }
 
     /// Whether one of this server's own certificates has expired. Each is the first of its file.

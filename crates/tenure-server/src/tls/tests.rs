@@ -375,6 +375,22 @@ async fn changed_files_are_used_for_new_connections_and_invalid_ones_are_not() {
 }
 
 #[tokio::test]
+async fn a_revocation_applies_even_if_the_servers_own_files_are_invalid() {
+    let ca = Ca::new();
+    let mut config = ca.config(&ca.sign("localhost", 1, |_| ()));
+    config.ca = Some(ca.path("ca.pem"));
+    config.crl = Some(ca.write("revoked", ca.revocation_list(9).der()));
+    let tls = start(&config);
+    let [good, leaked] = [2, 3].map(|serial| ca.sign("client.example", serial, |_| ()));
+    let old = ca.connect(&tls, Some(&leaked)).await.expect("it is not revoked yet");
+    ca.write("server.pem", ca.sign("localhost", 4, |_| ()).certificate);
+    ca.write("revoked", ca.revocation_list(3).der());
+    check_files_next_time(&tls);
+    assert!(ca.connect(&tls, Some(&leaked)).await.is_err());
+    assert_eq!(ca.connect(&tls, Some(&good)).await.expect("the old certificate is in use"), old);
+}
+
+#[tokio::test]
 async fn an_expired_certificate_does_not_replace_a_valid_one() {
     let ca = Ca::new();
     let tls = start(&ca.config(&ca.sign("localhost", 1, |_| {})));

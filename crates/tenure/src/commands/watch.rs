@@ -17,6 +17,9 @@ use crate::{
 const RECONNECTED: &str = "reconnected; no events were missed";
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
+/// Further reasons for one outage are not printed.
+const REASONS_MAX: usize = 32;
+
 pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<()> {
     if let Some(hint) = prefix_hint(&args.keys) {
         print::note(&format!("watching only the key {}{hint}", shown(args.keys.key.as_encoded_bytes())));
@@ -94,11 +97,12 @@ async fn is_replaced(
     reached: Option<i64>,
 ) -> Result<bool, ClientError> {
     let compare = async || {
-        let is_other = history.zip(history_id(client).await?).is_some_and(|(old, new)| old != new);
+        if history.zip(history_id(client).await?).is_some_and(|(old, new)| old != new) {
+            return Ok(true);
+        }
+        let Some(reached) = reached else { return Ok(false) };
         let header = client.get(Get::key(range.key.clone()).count_only()).await?.header;
-        Ok::<_, ClientError>(
-            is_other || header.zip(reached).is_some_and(|(now, reached)| now.revision < reached),
-        )
+        Ok::<_, ClientError>(header.is_some_and(|now| now.revision < reached))
     };
     loop {
         match compare().await {
@@ -137,7 +141,7 @@ impl Outages {
     pub fn tell(&mut self) {
         let was_lost = !self.reasons.is_empty();
         match &*self.told.borrow_and_update() {
-            Some(why) if !self.reasons.insert(why.clone()) => {}
+            Some(why) if self.reasons.len() == REASONS_MAX || !self.reasons.insert(why.clone()) => {}
             Some(why) if was_lost => print::warn(&format!("still reconnecting: {why}")),
             Some(why) => print::warn(&format!("lost the connection ({why}); reconnecting")),
             None if was_lost => {

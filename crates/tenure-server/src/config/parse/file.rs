@@ -81,6 +81,10 @@ fn read(values: &mut Values, path: &str, bytes: &[u8], layout: Layout) -> Result
             }
             None => flag_text(FLAGS[place].kind, &name, value),
         };
+        // A template leaves it empty if its variable is unset. etcd's sample file has no value at all.
+        if FLAGS[place].name == "data-dir" && value.text() == Some("") && !value.is_null() {
+            values.hazards.push(key.error(format!("{written} is empty; give it a path, or remove it")));
+        }
         match text {
             Ok(Some(text)) => values.set(place, &text, format!("{name} in {path}:{}", key.line)),
             Ok(None) => {}
