@@ -14,8 +14,8 @@ const follow = (page, name) => page.getByRole('link', { name, exact: true }).cli
 const hasRows = (page, count) => until(`${count} rows`, async () => (await page.locator('tbody tr').count()) === count);
 
 /** Registers an instance on a lease that nobody renews. */
-function abandon(name, terms, server = cluster) {
-  const lease = { ttl_ms: 100, ...terms, keys: [{ key: btoa(`/services/${name}`), value: btoa('127.0.0.1:1') }] };
+function abandon(name, terms, server = cluster, address = '127.0.0.1:1') {
+  const lease = { ttl_ms: 100, ...terms, keys: [{ key: btoa(`/services/${name}`), value: btoa(address) }] };
   return fetch(`${server.members[0].url}/tenure/v1/leases/grant`, { method: 'POST', body: JSON.stringify({ leases: [lease] }) }).then(
     async (response) => assert.ok(response.ok, await response.text()),
   );
@@ -70,6 +70,16 @@ test('each state has a time, and other changes do not move it', async (t) => {
   assert.deepEqual(recent, ['paused', 'up']);
   await cluster.gateway('kv/compaction', { revision: (await cluster.put('last', '')).header.revision });
   assert.ok((await rows('services/dated?since')).every((one) => one.since));
+});
+
+test('late instances that accept connections are marked as unconfirmed', async (t) => {
+  const accepting = new URL(cluster.members[0].url).host;
+  for (const id of ['one', 'two']) await abandon(`cut/${id}`, { grace_ms: 3_600_000 }, cluster, accepting);
+  await abandon('cut/dead', { grace_ms: 3_600_000 });
+  const page = await open(t, agent, 'service?name=cut');
+  for (const id of ['one', 'two']) await see(row(page, id), /^unconfirmed$/);
+  await see(row(page, 'dead'), /^late$/);
+  for (const id of ['one', 'two', 'dead']) await cluster.json('service', 'deregister', 'cut', id);
 });
 
 test('a dead service stays visible until it is back, also in a console that starts later', async (t) => {

@@ -91,7 +91,8 @@ api GET '/api/v1/removed-instances?service=web'
 api GET /api/v1/nodes
 api GET /api/v1/caches
 api GET /api/v1/consul-sessions
-api GET /api/v1/events # shape
+# Groups depend on the time between the steps.
+api GET '/api/v1/events?ungrouped=true' # shape
 api GET /api/v1/problems # shape
 api PUT /api/v1/cluster/leader '{"member":"n1"}'
 api GET /api/v1/cluster/backup '' --output backup

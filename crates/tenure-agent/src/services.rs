@@ -85,7 +85,7 @@ pub(crate) use self::{
     changes::{Causes, KeyChanges, Revisions},
     check_state::{CheckState, unpack_checks},
     health::STOPPING,
-    instance::NAME_BYTES_MAX,
+    instance::{CUT_OFF_MAX, NAME_BYTES_MAX},
     outcome::Outcome,
     registration::Outcomes,
     removal::Why,
@@ -444,8 +444,19 @@ impl Services {
         let name = InstanceName::new(service, id)?;
         let exists = Compare::create_revision(name.instance_key()).greater(0);
         let put = Put::new(name.maintenance_key(), reason.to_owned());
-        let response = self.client.txn(Txn::new().when(exists).then(put)).await?;
-        if response.succeeded { Ok(()) } else { Err(not_found(name)) }
+        if self.client.txn(Txn::new().when(exists).then(put)).await?.succeeded {
+            return Ok(());
+        }
+        self.unlist_expired(&name, reason).await
+    }
+
+    /// Agents can list an instance after its lease has expired. A write to its maintenance key tells them to stop.
+    async fn unlist_expired(&self, name: &InstanceName, reason: &str) -> Result<(), ServiceError> {
+        if !lease::has_just_expired(&self.client, name).await? {
+            return Err(not_found(name.clone()));
+        }
+        self.client.put(Put::new(name.maintenance_key(), reason.to_owned())).await?;
+        Ok(())
     }
 
     /// Returns an instance to service. Fails if it is not in maintenance.
@@ -471,7 +482,7 @@ impl Services {
         let of_key = found.as_ref().map(|found| LeaseId(found.lease)).filter(|lease| lease.0 != 0);
         let leases = lease::of_instance(&self.client, &name, of_key).await?;
         if found.is_none() && leases.is_empty() {
-            return Err(not_found(name));
+            self.unlist_expired(&name, DEREGISTERED).await?;
         }
         for lease in leases {
             revoke(&self.client, lease, DEREGISTERED).await?;

@@ -1,5 +1,5 @@
-//! Gathers the facts from which the list decides whether a missing instance stays in it: the agent's outages, why the cluster has removed
-//! an instance, and whether it accepts connections. `copies/catalog/list/missing.rs` has the rules.
+//! Gathers the facts from which the list decides whether a missing instance stays in it: the agent's outages, when an instance became late,
+//! why the cluster has removed it, and whether it accepts connections. `copies/catalog/list/missing.rs` has the rules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,11 +19,11 @@ use tokio::{
 
 use super::{
     context::Context,
-    copies::catalog::{Cause, ProbeResult, RECOVERY_MAX},
+    copies::catalog::{Cause, LateTimes, ProbeResult, RECOVERY_MAX},
     local::OwnInstance,
     servers::CHANGE_KEY,
 };
-use crate::services::{INSTANCES, Instance, Reach, Removal, Why};
+use crate::services::{INSTANCES, Instance, Reach, Removal, Why, abandoned::LateInstance};
 
 const TICK: Duration = Duration::from_millis(250);
 
@@ -52,6 +52,7 @@ const METADATA_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)
 enum Finding {
     Probe(Box<Instance>, ProbeResult),
     Removals(Vec<(OwnInstance, Cause)>),
+    Dates(LateTimes),
     /// Whether the cluster has the same history as before a reload.
     History(bool),
 }
@@ -67,6 +68,7 @@ async fn gather(agent: &Arc<Context>) {
     let mut cut_off_since = None;
     let mut probes_left = 0;
     let mut reads_removals = false;
+    let mut reads_dates = false;
     let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
     agent.catalog.until_started().await;
     loop {
@@ -90,6 +92,10 @@ async fn gather(agent: &Arc<Context>) {
                 Finding::Removals(removals) => {
                     reads_removals = false;
                     removals.iter().for_each(|(name, cause)| list.note_removal(name, *cause));
+                }
+                Finding::Dates(late) => {
+                    reads_dates = false;
+                    list.note_dates(&late);
                 }
                 Finding::History(is_same) => {
                     list.recovery.unexplained_count -= 1;
@@ -120,6 +126,10 @@ async fn gather(agent: &Arc<Context>) {
         let removed = list.unexplained_removals();
         if !removed.is_empty() && !mem::replace(&mut reads_removals, true) {
             tasks.spawn(explain(Arc::clone(agent), removed));
+        }
+        let undated = list.undated();
+        if !undated.is_empty() && !mem::replace(&mut reads_dates, true) {
+            tasks.spawn(date(Arc::clone(agent), undated));
         }
     }
 }
@@ -216,6 +226,24 @@ async fn explain(agent: Arc<Context>, mut removed: BTreeSet<OwnInstance>) -> Fin
         (name, cause)
     };
     Finding::Removals(removed.into_iter().map(with_cause).collect())
+}
+
+/// Reads for how long these instances have been late. Returns none if it should be called again.
+async fn date(agent: Arc<Context>, undated: BTreeSet<OwnInstance>) -> Finding {
+    let late = match LateInstance::list(&agent.client).await {
+        Err(error) if error.is_transient() => {
+            sleep(RETRY_PAUSE).await;
+            return Finding::Dates(LateTimes::new());
+        }
+        late => late.unwrap_or_default(),
+    };
+    // Those that the cluster does not report are not listed.
+    let mut times = LateTimes::from_iter(undated.into_iter().map(|name| (name, Duration::MAX)));
+    for one in late {
+        let name = OwnInstance { service: one.service().to_owned(), id: one.id().to_owned() };
+        times.entry(name).and_modify(|late_for| *late_for = one.late_for);
+    }
+    Finding::Dates(times)
 }
 
 #[cfg(test)]

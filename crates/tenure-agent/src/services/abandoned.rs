@@ -9,8 +9,9 @@ use tenure_client::{
 };
 
 use super::{
-    check_state::CheckStatus,
-    instance::{Health, INSTANCES, InstanceName},
+    changes::Change,
+    check_state::{CheckState, CheckStatus},
+    instance::{Health, INSTANCES, InstanceName, State as InstanceState},
     late,
     node_leases::{find, has_grace_of_agent},
     value::Value,
@@ -18,6 +19,21 @@ use super::{
 
 /// It tells this mark from a failed check.
 pub(crate) const OUTPUT: &str = "its agent has stopped or is unreachable";
+
+/// How a late or marked instance was listed while its lease was renewed.
+pub(crate) fn before_silence(mut listed: Change) -> Change {
+    let record = &mut listed.instance.record;
+    if record.health == Health::Critical {
+        record.health = Health::Healthy;
+        record.output.clear();
+        for check in listed.checks.iter_mut().flatten().filter(|check| check.status == CheckStatus::Critical)
+        {
+            check.status = CheckStatus::Passing;
+        }
+    }
+    listed.instance.state = InstanceState::Healthy;
+    listed
+}
 
 pub(crate) struct LateInstance {
     name: InstanceName,
@@ -59,7 +75,9 @@ impl LateInstance {
         }
         value.record.health = Health::Critical;
         value.record.output = OUTPUT.to_owned();
-        for check in value.checks.iter_mut().flatten().filter(|check| !check.is_of_node) {
+        // Warnings stay, so that `before_silence` can undo the mark.
+        let passes = |check: &&mut CheckState| !check.is_of_node && check.status == CheckStatus::Passing;
+        for check in value.checks.iter_mut().flatten().filter(passes) {
             check.status = CheckStatus::Critical;
         }
         let is_unchanged = Compare::mod_revision(key.key.clone()).equal(key.mod_revision);

@@ -57,6 +57,8 @@ pub(crate) struct Revisions {
 pub(crate) struct Causes {
     pub(crate) instances: KeyChanges,
     pub(crate) maintenance: KeyChanges,
+    /// The service and ID of each maintenance key that was written or deleted, even without an instance.
+    pub(crate) maintained: Vec<(String, String)>,
     /// The leases of instances that have become late (true), or have recovered.
     pub(crate) leases: BTreeSet<(i64, bool)>,
     /// If the last update had all instances instead of the changes: the revision before it.
@@ -189,6 +191,10 @@ impl Reported {
         self.causes.reloaded_after = updates.instances.is_complete.then_some(before);
         self.causes.instances.add(&updates.instances, updates.revisions.0);
         self.causes.maintenance.add(&updates.maintenance, updates.revisions.1);
+        let CacheUpdate { written, deleted, .. } = &updates.maintenance;
+        let keys = written.iter().map(|kv| &kv.key).chain(deleted);
+        let names = keys.filter_map(|key| InstanceName::of_key(key, MAINTENANCE));
+        self.causes.maintained.extend(names.map(|InstanceName { service, id }| (service, id)));
         for &lease in &updates.leases {
             if self.shows_late(lease) == Some(!is_late(lease)) {
                 self.causes.leases.insert((lease, is_late(lease)));

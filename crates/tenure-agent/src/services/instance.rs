@@ -1,6 +1,6 @@
 //! Service instances, and the keys and values that store them. Any etcd client can read and write these keys.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -105,6 +105,9 @@ impl Record {
         }
     }
 }
+
+/// Agents list the instances of a service that [`is_cut_off`] for at most this time.
+pub(crate) const CUT_OFF_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Whether so many instances of a service are late that they have more likely lost the cluster than died.
 pub(crate) fn is_cut_off(healthy_count: usize, late_count: usize) -> bool {

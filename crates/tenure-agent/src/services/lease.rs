@@ -5,10 +5,13 @@ use std::{sync::Arc, time::Duration};
 
 use tenure_client::{
     AnyGrant, Client, ClientError, Deadline, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
-    leases::{Cause, Lease as Row, ListRequest, NewLease},
+    leases::{Cause, Lease as Row, ListRequest, NewLease, State},
 };
 
-use super::{gate::RenewalGate, instance::InstanceName};
+use super::{
+    gate::RenewalGate,
+    instance::{CUT_OFF_MAX, InstanceName},
+};
 
 /// The reasons for a revoke that the owner of the lease acts on.
 pub(super) const DEREGISTERED: &str = "deregistered";
@@ -228,6 +231,18 @@ pub(super) async fn of_instance(
         ids.push(id);
     }
     Ok(ids)
+}
+
+/// Whether the instance's last lease has expired so recently that agents can still list it as unconfirmed.
+pub(super) async fn has_just_expired(client: &Client, name: &InstanceName) -> Result<bool, ClientError> {
+    let request =
+        ListRequest { holder: name.to_string(), ended: true, ages: true, limit: 1, ..ListRequest::default() };
+    let last = match client.first_leases(request).await {
+        Err(error) if error.needs_upgrade() => return Ok(false),
+        ended => ended?.leases.pop(),
+    };
+    let end = last.filter(|lease| lease.state() == State::Expired).and_then(|lease| lease.end);
+    Ok(end.is_some_and(|end| Duration::from_millis(end.ago_ms) < CUT_OFF_MAX))
 }
 
 /// Ends the lease of an earlier registration, unless it has other keys. If this fails, it expires after its process has ended.

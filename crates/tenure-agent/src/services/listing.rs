@@ -64,8 +64,8 @@ pub struct Follower {
     seen: (i64, i64),
     /// `None` until [`Follower::changes`] is called.
     tracker: Option<Tracker>,
-    /// Whether [`Follower::changes`] reports single checks and revisions, and collects their causes. It implies
-    /// [`Follower::without_recovery`].
+    /// Whether [`Follower::changes`] reports single checks and revisions, and collects their causes. It then also returns if a maintenance
+    /// key has changed no instance. It implies [`Follower::without_recovery`].
     pub(crate) has_checks: bool,
     recovery_task: JoinSet<()>,
     _task: JoinSet<()>,
@@ -193,13 +193,15 @@ impl Follower {
             });
             let instances = tracker.take_instances(&self.instances);
             let maintenance = tracker.maintenance.take();
+            let has_causes =
+                self.has_checks && !(maintenance.written.is_empty() && maintenance.deleted.is_empty());
             let mut changes = Vec::new();
             self.late.send_if_modified(|late| {
                 let updates = Updates { instances, maintenance, revisions, leases: late.take_changed() };
                 changes = tracker.reported.update(updates, |lease| late.contains(lease));
                 false
             });
-            if is_first || !changes.is_empty() {
+            if is_first || has_causes || !changes.is_empty() {
                 return changes;
             }
             tokio::select! {

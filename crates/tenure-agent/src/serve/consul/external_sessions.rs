@@ -1,7 +1,7 @@
 //! Consul's sessions on external nodes. Such a node has no agent, so the first agent in the list of nodes ends a session when its node or
 //! one of its checks is removed, or a check is critical.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, iter, sync::Arc};
 
 use tenure_client::{Get, LeaseId};
 
@@ -22,21 +22,29 @@ use crate::{
 /// The checks of an external node and of its instances, by their IDs.
 pub(super) type Checks = BTreeMap<String, CheckStatus>;
 
-/// Asks the cluster, because a copy can lag behind. `None` if there is no such external node.
-pub(super) async fn read_checks(agent: &Context, node: &str) -> Result<Option<Checks>> {
-    Ok(read_all_checks(agent, &[node]).await?.into_values().next())
+/// Asks the cluster, because a copy can lag behind. `None` if there is no such external node. The result may lack checks that are not `wanted`.
+pub(super) async fn read_checks(agent: &Context, node: &str, wanted: &[String]) -> Result<Option<Checks>> {
+    let Some(record) = read_node(agent, node).await? else { return Ok(None) };
+    // The keys of instances are sorted by service, so those of one node take a read of all.
+    let has_all = wanted.iter().all(|id| record.checks.iter().any(|check| *check.id == **id));
+    let instances = if has_all { Vec::new() } else { agent.services.list_with_checks(None).await? };
+    Ok(checks(iter::once(&record), &List::of(instances)).into_values().next())
 }
 
 async fn read_all_checks(agent: &Context, nodes: &[&str]) -> Result<BTreeMap<String, Checks>> {
     let mut records = Vec::new();
     for node in nodes {
-        let stored = agent.client.get(Get::key(record_key(node))).await?.kvs;
-        records.extend(stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external));
+        records.extend(read_node(agent, node).await?);
     }
     if records.is_empty() {
         return Ok(BTreeMap::new());
     }
     Ok(checks(records.iter(), &List::of(agent.services.list_with_checks(None).await?)))
+}
+
+async fn read_node(agent: &Context, name: &str) -> Result<Option<NodeRecord>> {
+    let stored = agent.client.get(Get::key(record_key(name))).await?.kvs;
+    Ok(stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external))
 }
 
 /// The checks of each node, by its name in lower case.

@@ -45,7 +45,6 @@ impl Selection {
     pub(super) fn of(call: &Call, row: &'static Shape) -> Result<Selection> {
         let mut filter = None;
         if let Some(text) = call.query.text("filter") {
-            call.caller.require(Need::ServiceLists)?;
             filter = Some(Filter::parse(text, row).map_err(|why| invalid_parameter("filter", why))?);
         }
         // As in Consul, the last value of a key counts.

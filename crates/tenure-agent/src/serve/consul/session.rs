@@ -53,7 +53,7 @@ pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
         }
         (!ids.is_empty()).then(|| (keys::checked_sessions(&terms.node), ids))
     } else {
-        let checks = external_sessions::read_checks(agent, &terms.node).await.map_err(retryable)?;
+        let checks = external_sessions::read_checks(agent, &terms.node, &ids).await.map_err(retryable)?;
         let checks = checks.ok_or_else(no_node)?;
         ids.iter().try_for_each(|id| require_healthy(id, checks.get(id).copied()))?;
         Some((keys::external_sessions(&terms.node), ids))

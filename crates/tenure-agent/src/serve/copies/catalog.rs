@@ -23,7 +23,7 @@ use tokio::{
 
 use self::{list::FIRST_PROBE_MAX, reload::Reload};
 pub(in crate::serve) use self::{
-    list::{Cause, List, ProbeResult, RECOVERY_MAX, ServiceQueue},
+    list::{Cause, LateTimes, List, ProbeResult, RECOVERY_MAX, ServiceQueue},
     response::CachedResponse,
 };
 pub(in crate::serve) use super::index::Scope;
@@ -380,6 +380,7 @@ impl Catalog {
         history.look_up(follower.take_causes()).await;
         self.list().replace(service, first, history.explain(&follower), &self.local);
         self.list().note_first_read();
+        self.missing_changed.notify_one();
         self.take_saved(service);
         let has_preview = self.list().has_preview();
         let update = async {
@@ -392,7 +393,8 @@ impl Catalog {
                 if batch.is_empty() {
                     batch = timeout(AGE_EVERY, self.receive(&mut follower)).await.unwrap_or_default();
                 }
-                let causes = follower.take_causes();
+                let mut causes = follower.take_causes();
+                let maintained = mem::take(&mut causes.maintained);
                 let keep_receiving = async {
                     loop {
                         next_batch.extend(self.receive(&mut follower).await);
@@ -405,6 +407,7 @@ impl Catalog {
                 }
                 let mut list = self.list();
                 list.update(batch, history.explain(&follower), &self.local);
+                list.note_maintenance(maintained);
                 list.trim_preview(service, &next_batch);
                 if list.has_missing() {
                     self.missing_changed.notify_one();

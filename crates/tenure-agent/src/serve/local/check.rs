@@ -38,7 +38,7 @@ const RAISED_INTERVAL: Duration = Duration::from_secs(1);
 
 const KINDS: &str = "needs exactly one of HTTP, TCP, GRPC and TTL";
 
-/// Every agent keeps these in memory. A longer ID of a separate check is refused, and the texts are cut.
+/// Every agent keeps these in memory. Longer ones are refused. The texts of checks that an earlier version has stored are cut.
 pub(in crate::serve) const ID_BYTES_MAX: usize = 1024;
 const NAME_CHARS_MAX: usize = 256;
 const NOTES_CHARS_MAX: usize = 1024;
@@ -150,6 +150,12 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
             id = fields.text("CheckID")?.or(fields.text("ID")?);
             title = description(&mut fields, "Name");
             notes = description(&mut fields, "Notes");
+            refusal = [("Name", &title, NAME_CHARS_MAX), ("Notes", &notes, NOTES_CHARS_MAX)]
+                .into_iter()
+                .find(|(_, text, chars_max)| text.chars().count() > *chars_max)
+                .map(|(name, _, max)| {
+                    fields.invalid(name, format!("must not be longer than {max} characters"))
+                });
             first_level = fields.level("Status")?;
             fields.refuse_namespaces()?;
             connection.server_name = fields.text("TLSServerName")?;
@@ -183,7 +189,7 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
             connection.endpoint = server.endpoint();
             let host = server.host;
             let reach = owner.origin.reach(owner.node).zip(host.parse().ok());
-            refusal = reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid);
+            refusal = refusal.or(reach.and_then(|(reach, address)| reach.check(address).err()).map(invalid));
             tls = tls.server_name(connection.server_name.clone().unwrap_or(host));
         }
         Action::Command(_) | Action::Report => {}

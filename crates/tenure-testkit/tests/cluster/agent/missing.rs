@@ -119,6 +119,50 @@ fn an_operator_removes_an_unconfirmed_instance_at_once() {
 }
 
 #[test]
+fn an_operator_removes_an_unconfirmed_instance_whose_lease_has_expired() {
+    simulate(async || {
+        let (cluster, agent, _servers) = start(&["a", "b", "c", "d"]).await;
+        ["a", "b", "c", "d"].into_iter().for_each(|host| cluster.partition(host));
+        sleep(50 * SECOND).await;
+        let services = Services::new(cluster.admin());
+        assert!(services.list(Some("web")).await.unwrap().is_empty());
+        assert_eq!(ids(&agent, PASSING).await.len(), 4);
+        services.deregister("web", "a").await.unwrap();
+        services.start_maintenance("web", "b", "repairs").await.unwrap();
+        sleep(SECOND / 2).await;
+        assert_eq!(ids(&agent, PASSING).await, ["c", "d"]);
+        assert_eq!(cluster.admin().get(Get::prefix("/maintenance/")).await.unwrap().kvs.len(), 1);
+        assert!(services.deregister("web", "never").await.is_err());
+    });
+}
+
+#[test]
+fn an_agent_that_starts_during_a_partition_lists_the_instances_that_became_late_together() {
+    // Others have marked the instances in the second case. In the third, they have died one by one.
+    for (gap, delay, expected_count) in [(0, 15, 3), (0, 120, 3), (45, 15, 0), (0, 16 * 60, 0)] {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let (port, _socket) = listen();
+            let marker = cluster.agent("marker").await;
+            for host in ["a", "b", "c"] {
+                register(&cluster.agent(host).await, json!({"Name": "web", "ID": host, "Port": port})).await;
+                cluster.kill(host);
+                sleep(gap * SECOND).await;
+            }
+            sleep(MINUTE.min(delay * SECOND)).await;
+            drop(marker);
+            cluster.kill("marker");
+            sleep((delay * SECOND).saturating_sub(MINUTE)).await;
+            assert_eq!(
+                ids(&cluster.agent("new").await, PASSING).await.len(),
+                expected_count,
+                "{gap} {delay}"
+            );
+        });
+    }
+}
+
+#[test]
 fn instances_of_dead_agents_stay_listed_although_others_mark_them_and_all_agents_agree_afterwards() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;

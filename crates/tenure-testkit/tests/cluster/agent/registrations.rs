@@ -205,6 +205,25 @@ fn an_instance_is_listed_as_it_was_sent_and_libraries_get_an_address_and_a_port(
 }
 
 #[test]
+fn a_name_or_notes_that_would_be_cut_are_refused() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        for (field, chars_max) in [("Name", 256), ("Notes", 1024)] {
+            let check = |len| json!({"ID": "c", "Name": "c", "TTL": "1h", field: "ü".repeat(len)});
+            let service = json!({"Name": "web", "Check": check(chars_max + 1)});
+            for (path, body) in [("check", check(chars_max + 1)), ("service", service)] {
+                let refused = agent.put(&format!("/v1/agent/{path}/register"), body).await;
+                let text = String::from_utf8_lossy(&refused.body);
+                assert!(text.contains(&format!("{field}: must not be longer")), "{text}");
+            }
+            agent.put("/v1/agent/check/register", check(chars_max)).await.ok();
+            assert_eq!(agent.get("/v1/agent/checks").await.json()["c"][field], "ü".repeat(chars_max));
+        }
+    });
+}
+
+#[test]
 fn the_largest_instance_fits_into_the_cluster() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;

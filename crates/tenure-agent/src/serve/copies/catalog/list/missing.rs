@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::{
     serve::local::OwnInstance,
-    services::{Change, is_cut_off},
+    services::{CUT_OFF_MAX, Change, is_cut_off},
 };
 
 /// The longest recovery after one outage.
@@ -24,8 +24,6 @@ const RECOVERIES_MAX: Duration = RECOVERY_MAX.saturating_mul(2);
 /// Instances that go missing within this time count as one event. Their TTLs can differ.
 const TOGETHER_WITHIN: Duration = Duration::from_secs(60);
 
-const CUT_OFF_MAX: Duration = Duration::from_secs(15 * 60);
-
 /// An instance that is cut off stays listed this long without an answer to its first probe.
 pub(in crate::serve) const FIRST_PROBE_MAX: Duration = Duration::from_secs(2);
 
@@ -34,6 +32,9 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 
 /// A service counts as needed for this long after a query.
 const NEEDED_FOR: Duration = Duration::from_secs(60);
+
+/// For how long each instance has been late.
+pub(in crate::serve) type LateTimes = BTreeMap<OwnInstance, Duration>;
 
 /// The missing instances of one service.
 #[derive(Default)]
@@ -51,6 +52,8 @@ pub(super) struct Absence {
     /// Why the cluster has removed it. `None` until it has, and the agent has asked.
     pub(super) cause: Option<Cause>,
     since: Instant,
+    /// It was late before the agent saw it. Until the agent has asked the cluster, `since` is only when it did.
+    pub(super) lacks_date: bool,
     began_in_recovery: bool,
     is_cut_off: bool,
     probe: Option<ProbeResult>,
@@ -88,6 +91,7 @@ impl Absence {
             is_shown,
             cause: None,
             since: now,
+            lacks_date: !is_shown,
             began_in_recovery: is_shown && in_recovery,
             is_cut_off: false,
             probe: None,
@@ -128,12 +132,14 @@ impl Absence {
     /// Whether it has stopped renewing, recently enough to count.
     fn is_silent(&self, now: Instant) -> bool {
         let counts_for = if self.is_cut_off { CUT_OFF_MAX } else { TOGETHER_WITHIN };
-        self.cause.is_none_or(|cause| cause == Cause::Expired) && now < self.since + counts_for
+        !self.lacks_date
+            && self.cause.is_none_or(|cause| cause == Cause::Expired)
+            && now < self.since + counts_for
     }
 
     /// Whether nothing can list it again.
     pub(super) fn is_over(&self, now: Instant) -> bool {
-        !self.is_shown && !self.is_silent(now)
+        !self.is_shown && !self.lacks_date && !self.is_silent(now)
     }
 }
 
@@ -154,11 +160,31 @@ impl Missing {
         }
     }
 
+    /// Dates the instances that were late before the agent saw them, and decides as an agent would that has watched them become late.
+    pub(super) fn date(&mut self, late: &LateTimes, healthy_count: usize, now: Instant) {
+        for (name, one) in self.instances.iter_mut().filter(|(_, one)| one.lacks_date) {
+            let Some(late_for) = late.get(name) else { continue };
+            one.since = now - CUT_OFF_MAX.min(*late_for);
+            one.lacks_date = false;
+        }
+        let is_recent = |one: &&mut Absence| !one.lacks_date && now < one.since + CUT_OFF_MAX;
+        let mut recent = Vec::from_iter(self.instances.values_mut().filter(is_recent));
+        recent.sort_by_key(|one| one.since);
+        let starts_cut_off = |first: &usize| {
+            let ends_at = recent[*first].since + TOGETHER_WITHIN;
+            is_cut_off(healthy_count, recent[*first..].partition_point(|one| one.since < ends_at))
+        };
+        if let Some(first) = (0..recent.len()).find(starts_cut_off) {
+            recent[first..].iter_mut().for_each(|one| one.is_cut_off = true);
+        }
+    }
+
     /// Notes a query. Returns whether its answer should wait for probes.
     pub(super) fn ask(&mut self, now: Instant) -> bool {
         self.asked_at = Some(now);
         let cut_off = || self.instances.values().filter(|one| one.is_cut_off);
-        cut_off().any(|one| one.probe.is_none())
+        let awaits_date = |one: &Absence| one.lacks_date && now < one.since + FIRST_PROBE_MAX;
+        (cut_off().any(|one| one.probe.is_none()) || self.instances.values().any(awaits_date))
             && !cut_off().any(|one| one.probe == Some(ProbeResult::Accepted))
     }
 

@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, mem};
 use tokio::time::Instant;
 
 use super::{
-    List,
-    missing::{Absence, Cause, ProbeResult},
+    List, Listing,
+    missing::{Absence, Cause, LateTimes, Missing, ProbeResult},
 };
 use crate::{
     serve::{
@@ -93,14 +93,12 @@ impl List {
 
     fn new_absence(&self, listed: &Change) -> Option<Absence> {
         let before = self.shown(&listed.instance);
-        let (healthy, is_shown) = match before.is_removed {
-            false if before.instance.state == State::Healthy => (before, true),
-            // This agent has started after the instance became late.
-            true if !listed.is_removed && listed.instance.record.health == Health::Healthy => {
-                let instance = Instance { state: State::Healthy, ..listed.instance.clone() };
-                (Change { instance, ..listed.clone() }, false)
-            }
-            _ => return None,
+        let is_shown = !before.is_removed && before.instance.state == State::Healthy;
+        let healthy = match is_shown {
+            true => before,
+            false if listed.is_removed => return None,
+            // For example, this agent has started after the instance became late.
+            false => abandoned::before_silence(listed.clone()),
         };
         Some(Absence::new(healthy, listed.clone(), is_shown, self.recovery.is_ongoing(), Instant::now()))
     }
@@ -111,10 +109,7 @@ impl List {
         let in_recovery = self.recovery.is_ongoing();
         let listing = self.services.get(key);
         let Some(missing) = self.missing.get_mut(key) else { return false };
-        let is_confirmed = |one: &&CheckedInstance| {
-            one.state == State::Healthy && !missing.instances.contains_key(&OwnInstance::of(one))
-        };
-        let healthy_count = listing.map_or(0, |listing| listing.instances().filter(is_confirmed).count());
+        let healthy_count = confirmed_count(listing, missing);
         if listing.is_some_and(|listing| listing.subscription_count > 0) {
             missing.ask(now);
         }
@@ -204,6 +199,31 @@ impl List {
         }
     }
 
+    /// The missing instances for which it is not known yet when they became late.
+    pub(in crate::serve) fn undated(&self) -> BTreeSet<OwnInstance> {
+        let all = self.missing.values().flat_map(|missing| &missing.instances);
+        all.filter(|(_, absence)| absence.lacks_date).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(in crate::serve) fn note_dates(&mut self, late: &LateTimes) {
+        for key in BTreeSet::from_iter(late.keys().map(|name| name.service.to_ascii_lowercase())) {
+            if let Some(missing) = self.missing.get_mut(&key) {
+                missing.date(late, confirmed_count(self.services.get(&key), missing), Instant::now());
+            }
+        }
+    }
+
+    /// Unlists the instances that the cluster no longer has, if their maintenance keys have changed. See `Services::deregister`.
+    pub(in crate::serve) fn note_maintenance(&mut self, names: Vec<(String, String)>) {
+        for (service, id) in names {
+            let missing = self.missing.get_mut(&service.to_ascii_lowercase());
+            let absence = missing.and_then(|missing| missing.instances.get_mut(&OwnInstance { service, id }));
+            if let Some(absence) = absence.filter(|one| one.listed.is_removed) {
+                absence.cause = Some(Cause::Requested);
+            }
+        }
+    }
+
     pub(in crate::serve) fn has_missing(&self) -> bool {
         !self.missing.is_empty() || !self.recovery.reloads.is_empty()
     }
@@ -244,4 +264,12 @@ impl List {
             .instances
             .get_mut(&OwnInstance::of(instance))
     }
+}
+
+/// How many instances the cluster lists as healthy.
+fn confirmed_count(listing: Option<&Listing>, missing: &Missing) -> usize {
+    let is_confirmed = |one: &&CheckedInstance| {
+        one.state == State::Healthy && !missing.instances.contains_key(&OwnInstance::of(one))
+    };
+    listing.map_or(0, |listing| listing.instances().filter(is_confirmed).count())
 }
