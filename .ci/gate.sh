@@ -103,6 +103,7 @@ stage_etcd3gw() { programs etcd3gw; }
 stage_agent() { programs py_consul differences catalog_reads nginx agent_guides; }
 
 fetch_agent() {
+	need openssl openssl
 	need dig dnsutils
 	scripts/install.sh debian nginx
 }

@@ -11,11 +11,11 @@ import time
 import pytest
 import requests
 
-from ports import free_address
+from ports import free_address, free_port
 from processes import run
 from snippets import DOCS, section
 from waiting import DEADLINE_SECONDS, wait_for
-from websites import Website
+from websites import Website, wait_for_port
 
 REGISTER = "/v1/agent/service/register"
 ADD_CHECK = "/v1/agent/check/register"
@@ -401,6 +401,18 @@ def test_check_added_again(agent):
     for status in ["passing", "critical"]:
         register(agent, Check={"TTL": "10m", "Status": status})
     assert agent.get("/v1/agent/checks").json()["service:web"]["Status"] == "passing"
+
+
+@pytest.mark.parametrize("bits", [128, 256])
+@pytest.mark.parametrize(("kind", "key"), [("RSA", "rsa:2048"), ("ECDSA", "ec -pkeyopt ec_paramgen_curve:P-256")])
+def test_a_server_with_only_cbc_ciphers(processes, agent, kind, key, bits):
+    pem = processes.directory / "server.pem"
+    run("openssl", "req", "-x509", "-newkey", *key.split(), "-nodes", "-subj", "/CN=old", "-keyout", pem, "-out", pem)
+    port = free_port()
+    options = f"-quiet -www -accept 127.0.0.1:{port} -tls1_2 -cipher ECDHE-{kind}-AES{bits}-SHA".split()
+    wait_for_port(processes.start("openssl", "openssl", "s_server", "-cert", pem, *options), port)
+    register(agent, Check={"HTTP": f"https://127.0.0.1:{port}/", "Interval": "1s", "TLSSkipVerify": True})
+    wait_for("the check to pass", lambda: checks(agent, "Status") == {"service:web": "passing"})
 
 
 def test_redirect(processes, agent):

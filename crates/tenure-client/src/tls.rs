@@ -40,6 +40,7 @@ pub struct Tls {
     identity: Option<(Pem, Pem)>,
     server_name: Option<String>,
     is_unverified: bool,
+    offers_cbc: bool,
     /// Only in the settings of a client.
     last_valid: Option<Arc<Mutex<Loaded>>>,
 }
@@ -84,6 +85,12 @@ impl Tls {
         Tls { is_unverified: true, ..self }
     }
 
+    /// Also offers the weak ciphers of old servers. It is only for health checks.
+    #[doc(hidden)]
+    pub fn with_cbc_ciphers(self) -> Tls {
+        Tls { offers_cbc: true, ..self }
+    }
+
     pub(crate) fn has_identity(&self) -> bool {
         self.identity.is_some()
     }
@@ -126,7 +133,11 @@ impl Tls {
 
     /// Reads the files. An error says what is wrong with them.
     fn config(&self) -> Result<ClientConfig, String> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(tenure_x509::provider()))
+        let mut provider = tenure_x509::provider();
+        if self.offers_cbc {
+            provider.cipher_suites.extend(tenure_x509::cbc_suites());
+        }
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .expect("ring supports them")
             .dangerous()

@@ -5,6 +5,7 @@
 //! and how to fix that.
 
 mod algorithms;
+mod cbc;
 mod certificate;
 mod expiry;
 mod handshake;
@@ -16,6 +17,7 @@ mod stand_in;
 mod trust;
 
 pub use algorithms::provider;
+pub use cbc::cbc_suites;
 pub use certificate::Certificate;
 pub use expiry::Expiry;
 pub use handshake::{Unverified, signature_schemes, verify_tls12_signature, verify_tls13_signature};

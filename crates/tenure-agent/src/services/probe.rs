@@ -67,7 +67,7 @@ pub(super) enum Probe {
 impl Probe {
     /// `None` for reports, which need no probe.
     pub(super) fn new(spec: CheckSpec, defaults: &Defaults) -> Result<Option<Probe>, CheckError> {
-        let tls = spec.tls.unwrap_or_else(|| defaults.tls.clone());
+        let tls = spec.tls.unwrap_or_else(|| defaults.tls.clone()).with_cbc_ciphers();
         let has_consul_rules = spec.schedule.has_consul_rules;
         let options = Box::new(ProbeOptions { tls, reach: defaults.reach.cloned(), has_consul_rules });
         let server = |destination: &Destination| destination.server(defaults.address, defaults.port);
