@@ -2,6 +2,7 @@
 
 use super::{
     agent::REGISTRATION_BYTES_MAX,
+    external_sessions::end_after_write,
     query::{check_datacenter, check_parameters},
 };
 use crate::serve::{
@@ -15,14 +16,17 @@ pub(in crate::serve) async fn register(mut call: Call) -> Result<Response> {
     // py-consul sends `node-meta` as a parameter, which Consul ignores.
     check_datacenter(&call)?;
     let fields = Fields::new(call.object(REGISTRATION_BYTES_MAX).await?);
-    external::register(&call.agent, &Registration::read(fields, &call.agent.settings.datacenter)?).await?;
+    let registration = Registration::read(fields, &call.agent.settings.datacenter)?;
+    external::register(&call.agent, &registration).await?;
+    end_after_write(&call.agent, registration.node()).await;
     Ok(json(&true))
 }
 
 pub(in crate::serve) async fn deregister(mut call: Call) -> Result<Response> {
     check_parameters(&call)?;
     let fields = Fields::new(call.object(REGISTRATION_BYTES_MAX).await?);
-    external::deregister(&call.agent, &Deregistration::read(fields, &call.agent.settings.datacenter)?)
-        .await?;
+    let deregistration = Deregistration::read(fields, &call.agent.settings.datacenter)?;
+    external::deregister(&call.agent, &deregistration).await?;
+    end_after_write(&call.agent, &deregistration.node).await;
     Ok(json(&true))
 }

@@ -1,9 +1,9 @@
-//! Consul's sessions on external nodes. Such a node has no agent, so the first agent in the list of nodes ends a session when its node or
-//! one of its checks is removed, or a check is critical.
+//! Consul's sessions on external nodes. Such a session ends when its node or one of its checks is removed, or a check is critical. The node
+//! has no agent, so the agent that makes this change ends the session. In case that fails, the first agent in the list of nodes watches all.
 
-use std::{collections::BTreeMap, convert::Infallible, iter, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
-use tenure_client::{Get, LeaseId};
+use tenure_client::{Get, LeaseId, mvccpb::KeyValue};
 
 use super::{session_invalidation, view};
 use crate::{
@@ -22,29 +22,62 @@ use crate::{
 /// The checks of an external node and of its instances, by their IDs.
 pub(super) type Checks = BTreeMap<String, CheckStatus>;
 
+/// The lease and the checks of each session, by the name of its node in lower case.
+type Sessions<'a> = BTreeMap<&'a str, Vec<(LeaseId, Vec<String>)>>;
+
 /// Asks the cluster, because a copy can lag behind. `None` if there is no such external node. The result may lack checks that are not `wanted`.
 pub(super) async fn read_checks(agent: &Context, node: &str, wanted: &[String]) -> Result<Option<Checks>> {
-    let Some(record) = read_node(agent, node).await? else { return Ok(None) };
-    // The keys of instances are sorted by service, so those of one node take a read of all.
-    let has_all = wanted.iter().all(|id| record.checks.iter().any(|check| *check.id == **id));
-    let instances = if has_all { Vec::new() } else { agent.services.list_with_checks(None).await? };
-    Ok(checks(iter::once(&record), &List::of(instances)).into_values().next())
+    let sessions = Sessions::from([(node, vec![(LeaseId(0), wanted.to_vec())])]);
+    Ok(read_checks_of(agent, &sessions).await?.into_values().next())
 }
 
-async fn read_all_checks(agent: &Context, nodes: &[&str]) -> Result<BTreeMap<String, Checks>> {
+async fn read_checks_of(agent: &Context, sessions: &Sessions<'_>) -> Result<BTreeMap<String, Checks>> {
     let mut records = Vec::new();
-    for node in nodes {
-        records.extend(read_node(agent, node).await?);
+    let mut needs_instances = false;
+    for (node, sessions) in sessions {
+        let stored = agent.client.get(Get::key(record_key(node))).await?.kvs;
+        let Some(record) = stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external)
+        else {
+            continue;
+        };
+        let is_of_node = |id: &String| record.checks.iter().any(|check| *check.id == **id);
+        needs_instances |= !sessions.iter().flat_map(|(_, ids)| ids).all(is_of_node);
+        records.push(record);
     }
-    if records.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    Ok(checks(records.iter(), &List::of(agent.services.list_with_checks(None).await?)))
+    // The keys of instances are sorted by service, so those of one node take a read of all.
+    let instances = if needs_instances { agent.services.list_with_checks(None).await? } else { Vec::new() };
+    Ok(checks(records.iter(), &List::of(instances)))
 }
 
-async fn read_node(agent: &Context, name: &str) -> Result<Option<NodeRecord>> {
-    let stored = agent.client.get(Get::key(record_key(name))).await?.kvs;
-    Ok(stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external))
+/// Call it after a write to the node, so that its failed sessions have ended before the writer gets a response.
+pub(super) async fn end_after_write(agent: &Context, node: &str) {
+    let ended = async {
+        let stored = agent.client.get(Get::prefix(keys::external_sessions(node))).await?.kvs;
+        end_failed(agent, by_node(&stored)).await
+    };
+    if let Err(error) = ended.await {
+        tracing::debug!(%error, "another agent must end the sessions of an external node");
+    }
+}
+
+async fn end_failed(agent: &Context, sessions: Sessions<'_>) -> Result<()> {
+    let stored = read_checks_of(agent, &sessions).await?;
+    for (node, sessions) in sessions {
+        for (reason, leases) in failed(&sessions, stored.get(node)) {
+            session_invalidation::end(agent, &leases, &reason).await?;
+        }
+    }
+    Ok(())
+}
+
+fn by_node(stored: &[KeyValue]) -> Sessions<'_> {
+    let mut sessions = Sessions::new();
+    for session in stored {
+        let ids = serde_json::from_slice(&session.value).unwrap_or_default();
+        let of_node = sessions.entry(keys::node_of_external_session(&session.key)).or_default();
+        of_node.push((LeaseId(session.lease), ids));
+    }
+    sessions
 }
 
 /// The checks of each node, by its name in lower case.
@@ -92,26 +125,14 @@ async fn watch_as_first(agent: &Context) -> Result<Infallible> {
     loop {
         changes.index.mark_unchanged();
         let sessions = copy.list(keys::EXTERNAL_SESSIONS).await?;
-        let mut by_node = BTreeMap::<_, Vec<_>>::new();
-        for session in &sessions.value {
-            let ids: Vec<String> = serde_json::from_slice(&session.value).unwrap_or_default();
-            by_node
-                .entry(keys::node_of_external_session(&session.key))
-                .or_default()
-                .push((LeaseId(session.lease), ids));
-        }
+        let mut by_node = by_node(&sessions.value);
         if !by_node.is_empty() {
             let members = Vec::from_iter(by_node.keys().filter_map(|node| agent.nodes.member(node)));
             let records = members.iter().map(|member| &member.record).filter(|record| record.is_external);
             let copied = checks(records, &agent.catalog.list());
             by_node.retain(|node, sessions| !failed(sessions, copied.get(*node)).is_empty());
         }
-        let stored = read_all_checks(agent, &Vec::from_iter(by_node.keys().copied())).await?;
-        for (node, sessions) in by_node {
-            for (reason, leases) in failed(&sessions, stored.get(node)) {
-                session_invalidation::end(agent, &leases, &reason).await?;
-            }
-        }
+        end_failed(agent, by_node).await?;
         tokio::select! {
             () = copy.changed(sessions.revision) => {}
             _ = changes.index.changed(), if !sessions.value.is_empty() => {}

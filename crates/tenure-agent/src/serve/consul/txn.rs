@@ -118,6 +118,7 @@ async fn run_on_catalog(
         }
         Err(problem) => return Err(retryable(problem)),
     };
+    super::external_sessions::end_after_write(&call.agent, operation.node()).await;
     let mut results: Vec<_> = entries.iter().map(|entry| json!({"KV": Pair::from(entry)})).collect();
     if let Some(mut check) = check {
         check.retain(|name, _| !is_same_name(name, "ModifyIndex"));

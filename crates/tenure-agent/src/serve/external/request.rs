@@ -38,7 +38,7 @@ pub(in crate::serve) struct WrittenCheck {
 }
 
 pub(in crate::serve) struct Deregistration {
-    pub(super) node: String,
+    pub(in crate::serve) node: String,
     pub(super) part: Part,
 }
 
@@ -84,8 +84,15 @@ impl Registration {
         for (name, value) in given {
             checks.push(WrittenCheck::read(fields.inner(&name, value)?, Some(&node.name))?);
         }
-        finish_request(fields, datacenter, "Locality")?;
+        if fields.is_set("Locality") {
+            return Err(fields.invalid("Locality", "is not supported for a node; use NodeMeta"));
+        }
+        finish_request(fields, datacenter)?;
         Ok(Registration { node, skips_node_update, instance, checks })
+    }
+
+    pub(in crate::serve) fn node(&self) -> &str {
+        &self.node.name
     }
 }
 
@@ -123,7 +130,12 @@ impl WrittenCheck {
             definition: (!definition.is_empty()).then(|| Box::new(definition.into())),
             ..CheckState::default()
         };
-        finish(fields, &["ServiceName", "ServiceTags", "Interval", "Timeout", "ExposedPort"])?;
+        if let Some(name) =
+            ["Interval", "Timeout", "ExposedPort"].into_iter().find(|name| fields.is_set(name))
+        {
+            return Err(fields.invalid(name, "is not supported; describe the check in Definition"));
+        }
+        finish(fields, &["ServiceName", "ServiceTags"])?;
         Ok(WrittenCheck { node, service_id, state: state.with(outcome) })
     }
 }
@@ -158,7 +170,7 @@ impl CatalogOperation {
         Ok((CatalogOperation::RemoveNode(node, since), None))
     }
 
-    pub(super) fn node(&self) -> &str {
+    pub(in crate::serve) fn node(&self) -> &str {
         match self {
             CatalogOperation::SetCheck(check, _) => &check.node,
             CatalogOperation::RemoveNode(node, _) => node,
@@ -174,7 +186,8 @@ impl Deregistration {
             (None, Some(id)) => Part::Check(id),
             (None, None) => Part::Node,
         };
-        finish_request(fields, datacenter, "Address")?;
+        fields.take("Address");
+        finish_request(fields, datacenter)?;
         Ok(Deregistration { node, part })
     }
 }
@@ -238,12 +251,12 @@ fn duration(fields: &mut Fields, name: &str) -> Result<Option<String>> {
     Ok(duration.filter(|duration| !duration.is_zero()).map(|duration| format!("{}s", duration.as_secs_f64())))
 }
 
-fn finish_request(mut fields: Fields, datacenter: &str, ignored: &str) -> Result<()> {
+fn finish_request(mut fields: Fields, datacenter: &str) -> Result<()> {
     if fields.text("Datacenter")?.is_some_and(|name| !name.eq_ignore_ascii_case(datacenter)) {
         return Err(fields.invalid("Datacenter", format!("only {datacenter} exists")));
     }
     // Python's clients repeat their token in `WriteRequest`.
-    finish(fields, &[ignored, "WriteRequest"])
+    finish(fields, &["WriteRequest"])
 }
 
 fn finish(mut fields: Fields, ignored: &[&str]) -> Result<()> {

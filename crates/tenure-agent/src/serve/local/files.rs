@@ -11,6 +11,7 @@ use std::{
 
 use serde_json::{Map, Value};
 
+use self::consul_settings::Acl;
 use crate::{
     config::files::FileFormat,
     serve::{
@@ -28,6 +29,7 @@ pub(super) struct Declared {
     pub(super) checks: Vec<Object>,
     /// The names of Consul's own settings.
     pub(super) ignored: Vec<String>,
+    acl: Acl,
 }
 
 /// Each file with its content. The error is a sentence for the user.
@@ -40,6 +42,12 @@ pub(super) fn read(paths: &[PathBuf], requires_tokens: bool) -> Result<Vec<(Path
             found.push((file, declared));
         }
     }
+    // As in Consul, the last file that has the setting counts.
+    let is_acl_off = found.iter().rev().find_map(|(_, declared)| declared.acl.is_enabled) == Some(false);
+    let denial = found.iter().find_map(|(file, declared)| Some((file, declared.acl.denial.as_ref()?)));
+    if let Some((file, problem)) = denial.filter(|_| !requires_tokens && !is_acl_off) {
+        return Err(format!("{}: {}", file.display(), problem.message));
+    }
     Ok(found)
 }
 
@@ -51,7 +59,7 @@ fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     let is_hidden =
         |file: &Path| file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-    files.retain(|file| !is_hidden(file) && (format(file).is_some() || is_hcl(file)));
+    files.retain(|file| !is_hidden(file) && (format(file).is_some() || is_hcl(file)) && !file.is_dir());
     files.sort();
     Ok(files)
 }
@@ -67,7 +75,7 @@ fn is_hcl(file: &Path) -> bool {
 fn read_file(file: &Path, requires_tokens: bool) -> Result<Declared, String> {
     let bytes = fs::read(file).map_err(|error| error.to_string())?;
     let is_json = format(file) == Some(FileFormat::Json);
-    if is_json && bytes.trim_ascii().is_empty() {
+    if is_json && matches!(bytes.trim_ascii(), b"" | b"null") {
         return Ok(Declared::default());
     }
     let document = match format(file) {
@@ -92,9 +100,10 @@ fn declared(document: Object, requires_tokens: bool) -> Result<Declared> {
     }
     let services = objects(&mut fields, ["services", "service"], |_| true)?;
     let checks = objects(&mut fields, ["checks", "check"], |value| !is_empty(value))?;
+    let acl = Acl::of(&fields);
     let ignored = consul_settings::take(&mut fields, requires_tokens)?;
     fields.finish()?;
-    Ok(Declared { services, checks, ignored })
+    Ok(Declared { services, checks, ignored, acl })
 }
 
 fn objects(fields: &mut Fields, names: [&str; 2], counts: fn(&Value) -> bool) -> Result<Vec<Object>> {

@@ -88,7 +88,12 @@ pub(in crate::serve) fn read_record(fields: &mut Fields, context: RecordContext)
     let port =
         fields.optional("Port").map_err(|_| fields.invalid("Port", "must be a number from 0 to 65535"))?;
     // As in Consul, `null` is an empty text in metadata and tags.
-    let meta: BTreeMap<String, Option<String>> = fields.or_default("Meta")?;
+    let mut meta = BTreeMap::<String, Option<String>>::new();
+    // Tools that convert HCL to JSON write a block as a list.
+    for (name, block) in fields.items("Meta") {
+        let entries = serde_json::from_value::<Option<BTreeMap<_, _>>>(block);
+        meta.extend(entries.map_err(|error| fields.invalid(&name, error))?.unwrap_or_default());
+    }
     let mut meta: BTreeMap<_, _> =
         meta.into_iter().map(|(key, text)| (key, text.unwrap_or_default())).collect();
     let tags: Vec<Option<String>> = fields.or_default("Tags")?;

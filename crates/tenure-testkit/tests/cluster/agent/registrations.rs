@@ -224,6 +224,45 @@ fn a_name_or_notes_that_would_be_cut_are_refused() {
 }
 
 #[test]
+fn reserved_ids_and_fields_that_would_be_dropped_are_refused() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let node = |field: &str, value| json!({"Node": "x", "Address": "10.0.0.1", field: value});
+        for (path, body, field) in [
+            (
+                "agent/service",
+                json!({"Name": "web", "Check": {"CheckID": "serfHealth", "TTL": "1h"}}),
+                "CheckID",
+            ),
+            ("catalog", node("Locality", json!({"Region": "eu"})), "Locality"),
+            ("catalog", node("Check", json!({"Name": "c", "Interval": "1s"})), "Interval"),
+        ] {
+            let refused = agent.put(&format!("/v1/{path}/register"), body).await;
+            let text = String::from_utf8_lossy(&refused.body);
+            assert!(text.contains(&format!("{field}: ")), "{text}");
+        }
+    });
+}
+
+#[test]
+fn the_writer_of_a_critical_external_check_ends_its_sessions_before_it_answers() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let [_first, writer] = [cluster.agent("a").await, cluster.agent("b").await];
+        let check =
+            |status| json!({"Node": "x", "Address": "10.0.0.1", "Check": {"Name": "ping", "Status": status}});
+        writer.put("/v1/catalog/register", check("passing")).await.ok();
+        let session =
+            writer.put("/v1/session/create", json!({"Node": "x", "NodeChecks": ["ping"]})).await.json();
+        cluster.partition("a");
+        writer.put("/v1/catalog/register", check("critical")).await.ok();
+        let path = format!("/v1/session/info/{}?consistent", session["ID"].as_str().unwrap());
+        assert_eq!(writer.get(&path).await.json(), json!([]));
+    });
+}
+
+#[test]
 fn the_largest_instance_fits_into_the_cluster() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;

@@ -152,6 +152,7 @@ fn a_tcp_check_with_tls_needs_a_handshake_and_short_times_are_accepted() {
 #[test]
 fn exit_code_1_warns_only_in_a_check_in_consuls_format() {
     let server = Server::start();
+    server.allow(&["--service=consul-format", "--service=own-syntax"]);
     let services = json!([
         {"name": "consul-format", "check": {"args": ["false"], "interval": "1h"}},
         {"name": "own-syntax", "check": "command=false,every=1h,fail=1"},

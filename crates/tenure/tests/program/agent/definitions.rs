@@ -5,19 +5,23 @@ use std::fs;
 use serde_json::json;
 
 use super::{register, wait_for_ids};
-use crate::harness::{Agent, Server, Signal, is_secured};
+use crate::harness::{Agent, Endpoints, Server, Signal, is_secured};
 
 #[test]
 fn the_files_of_consul_load() {
     let server = Server::start();
+    server.allow(&["--service=mail"]);
     let dir = server.file("services");
-    fs::create_dir(&dir).expect("a directory");
+    fs::create_dir_all(dir.join("folder.json")).expect("a directory");
     for (name, text) in [
+        ("acl.hcl", r#"acl { default_policy = "deny" }"#),
+        ("acl_off.json", r#"{"acl": {"enabled": false}}"#),
+        ("null.json", "null"),
         ("empty.hcl", ""),
         ("comment.hcl", "# none yet"),
         ("empty.json", ""),
         ("object.json", "{}"),
-        ("db.json", r#"{"service": {"name": "db", "weights": {"warning": 0}}}"#),
+        ("db.json", r#"{"service": {"name": "db", "weights": {"warning": 0}, "meta": [{"a": "b"}]}}"#),
         (
             "web.hcl",
             r#"service { "name" = "web", weights { passing = 5 }
@@ -31,6 +35,7 @@ fn the_files_of_consul_load() {
     let services = agent.get("/v1/agent/services").json();
     assert_eq!(services["web"]["Weights"], json!({"Passing": 5, "Warning": 1}));
     assert_eq!(services["db"]["Weights"], json!({"Passing": 1, "Warning": 0}));
+    assert_eq!(services["db"]["Meta"], json!({"a": "b"}));
 
     let consul = |text| {
         fs::write(dir.join("consul.hcl"), text).expect("a file");
@@ -38,12 +43,12 @@ fn the_files_of_consul_load() {
     };
     consul(r#"data_dir = "/var/lib/consul" encrypt = "s3cret" service { name = "mail" }"#);
     wait_for_ids(&agent, "mail", &["mail"]);
-    assert!(agent.process.stderr.wait_for("have no effect").contains("data_dir, encrypt"));
+    assert!(agent.process.stderr.wait_for("data_dir, encrypt").contains("have no effect"));
     assert_eq!(agent.process.stderr.find("s3cret"), None);
     consul(r#"servce { name = "mail" }"#);
     agent.process.stderr.wait_for("field servce: is unknown; did you mean service?");
     if !is_secured() {
-        consul(r#"acl { enabled = true default_policy = "deny" }"#);
+        consul("acl { enabled = true }");
         agent.process.stderr.wait_for("acl.default_policy: restricts access");
     }
 }

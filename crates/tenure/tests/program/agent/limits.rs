@@ -26,6 +26,9 @@ fn large_requests_and_further_instances_are_refused() {
 fn waits_leave_connections_for_other_requests() {
     let server = Server::start();
     let agent = Agent::start(&server, &["--max-connections=25"]);
+    // The index of a service without instances would grow when the agent stores its node.
+    register(&agent, with_ttl("1"));
+    wait_for_ids(&agent, "web", &["1"]);
     let path = format!("/v1/health/service/web?index={}", agent.get("/v1/health/service/web").index());
     let blocked: Vec<_> = (0..20).map(|_| agent.request("GET", &path).start()).collect();
     wait_for("all queries are blocked", || agent.get("/metrics").text().contains("waiting_requests 20"));

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::serve::{
     fields::{Fields, is_empty},
-    problem::Result,
+    problem::{Problem, Result},
 };
 
 /// The top-level settings of Consul 0.9 to 1.22. Other names are refused, because a typo in `service` would hide a service.
@@ -33,9 +33,7 @@ type Test = fn(&Value) -> bool;
 
 /// With these, Consul keeps some callers away from its HTTP API. Each has a path, and a test of its value. The general
 /// `verify_incoming` is not among them: it leaves the port for plain HTTP open, unless another of these closes it.
-const RESTRICTIONS: [(&[&str], Test); 10] = [
-    (&["acl", "default_policy"], denies),
-    (&["acl_default_policy"], denies),
+const RESTRICTIONS: [(&[&str], Test); 8] = [
     (&["verify_incoming_https"], is_set),
     (&["tls", "https", "verify_incoming"], is_set),
     (&["http_config", "block_endpoints"], is_set),
@@ -46,15 +44,43 @@ const RESTRICTIONS: [(&[&str], Test); 10] = [
     (&["ports", "http"], is_off),
 ];
 
-/// Takes them, and returns their names. Fails if one restricts access that this agent would leave open.
-pub(super) fn take(fields: &mut Fields, requires_tokens: bool) -> Result<Vec<String>> {
-    for (path, restricts) in RESTRICTIONS.into_iter().filter(|_| !requires_tokens) {
-        if fields.peek(path[0]).is_some_and(|value| has(value, &path[1..], restricts)) {
-            let why = "restricts access, but has no effect here; add --require-tokens, or remove the setting";
-            return Err(fields.invalid(&path.join("."), why));
+/// What one file says about Consul's ACLs. Another file can turn them off.
+#[derive(Default)]
+pub(super) struct Acl {
+    pub(super) is_enabled: Option<bool>,
+    /// The refusal of a default policy that denies.
+    pub(super) denial: Option<Problem>,
+}
+
+impl Acl {
+    pub(super) fn of(fields: &Fields) -> Acl {
+        let tests: [(bool, Test); 2] = [(true, is_set), (false, |value| value == false)];
+        let enabled = tests.into_iter().find(|(_, test)| matches(fields, &["acl", "enabled"], *test));
+        let policies: [&[&str]; 2] = [&["acl", "default_policy"], &["acl_default_policy"]];
+        let denying = policies.into_iter().find(|path| matches(fields, path, denies));
+        Acl {
+            is_enabled: enabled.map(|(is_enabled, _)| is_enabled),
+            denial: denying.map(|path| refusal(fields, path)),
         }
     }
+}
+
+/// Takes them, and returns their names. Fails if one of [`RESTRICTIONS`] restricts access that this agent would leave open.
+pub(super) fn take(fields: &mut Fields, requires_tokens: bool) -> Result<Vec<String>> {
+    let restriction = RESTRICTIONS.into_iter().find(|(path, test)| matches(fields, path, *test));
+    if let Some((path, _)) = restriction.filter(|_| !requires_tokens) {
+        return Err(refusal(fields, path));
+    }
     Ok(NAMES.split_whitespace().filter(|name| fields.take(name).is_some()).map(str::to_owned).collect())
+}
+
+fn refusal(fields: &Fields, path: &[&str]) -> Problem {
+    let why = "restricts access, but has no effect here; add --require-tokens, or remove the setting";
+    fields.invalid(&path.join("."), why)
+}
+
+fn matches(fields: &Fields, path: &[&str], test: Test) -> bool {
+    fields.peek(path[0]).is_some_and(|value| has(value, &path[1..], test))
 }
 
 /// In HCL, a block that is repeated becomes a list.
@@ -78,11 +104,13 @@ fn is_set(value: &Value) -> bool {
 }
 
 fn is_off(port: &Value) -> bool {
-    port.as_i64().is_some_and(|port| port < 0)
+    port.as_i64().is_some_and(|port| port <= 0)
 }
 
-fn is_socket(address: &Value) -> bool {
-    address.as_str().is_some_and(|address| address.starts_with("unix:"))
+/// The value is a list with spaces. Any address for TCP in it leaves Consul open too.
+fn is_socket(addresses: &Value) -> bool {
+    let mut all = addresses.as_str().unwrap_or_default().split_whitespace().peekable();
+    all.peek().is_some() && all.all(|address| address.starts_with("unix:"))
 }
 
 #[cfg(test)]
@@ -97,8 +125,9 @@ mod tests {
     fn a_setting_is_refused_only_if_ignoring_it_would_open_access() {
         let open = r#"{"acl": {"enabled": true, "default_policy": "allow"}, "server": false, "verify_incoming": true}"#;
         assert_eq!(taken(open, false).unwrap(), ["acl", "server", "verify_incoming"]);
+        assert!(taken(r#"{"client_addr": "unix:///run/consul.sock 127.0.0.1"}"#, false).is_ok());
         for (json, name) in [
-            (r#"{"acl": [{"enabled": true}, {"default_policy": "deny"}]}"#, "acl.default_policy"),
+            (r#"{"ports": [{"https": 8501}, {"http": 0}]}"#, "ports.http"),
             (r#"{"tls": {"https": {"verify_incoming": true}}}"#, "tls.https.verify_incoming"),
             (r#"{"addresses": {"http": "unix:///run/consul.sock"}}"#, "addresses.http"),
         ] {
