@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# The routes of the agent.
+# The routes of the agent. It must behave as the previous one does with `--like-consul`. plain_agent.sh has no such flag.
 cluster # setup
-spawn agent tenure agent --listen "127.0.0.1:$PORT9" --dns "127.0.0.1:$PORT10" --state-dir agent --node a --address 192.0.2.1 --ttl 2m
+spawn agent tenure agent --listen "127.0.0.1:$PORT9" --dns "127.0.0.1:$PORT10" --state-dir agent --node a --address 192.0.2.1 --ttl 2m --like-consul
 await api GET /health # setup
 api GET /health
 api GET /livez

@@ -82,7 +82,7 @@ use tokio::sync::{Semaphore, oneshot, watch};
 
 #[cfg(feature = "serve")]
 pub(crate) use self::{
-    changes::{Causes, KeyChanges, Revisions},
+    changes::{Causes, KeyChanges, Order, Revisions},
     check_state::{CheckState, unpack_checks},
     health::STOPPING,
     instance::{CUT_OFF_MAX, NAME_BYTES_MAX},
@@ -447,15 +447,20 @@ impl Services {
         if self.client.txn(Txn::new().when(exists).then(put)).await?.succeeded {
             return Ok(());
         }
-        self.unlist_expired(&name, reason).await
+        self.put_if_just_expired(&name, name.maintenance_key(), reason).await
     }
 
-    /// Agents can list an instance after its lease has expired. A write to its maintenance key tells them to stop.
-    async fn unlist_expired(&self, name: &InstanceName, reason: &str) -> Result<(), ServiceError> {
+    /// Agents can list an instance after its lease has expired, so operators can still give orders for it.
+    async fn put_if_just_expired(
+        &self,
+        name: &InstanceName,
+        key: String,
+        value: &str,
+    ) -> Result<(), ServiceError> {
         if !lease::has_just_expired(&self.client, name).await? {
             return Err(not_found(name.clone()));
         }
-        self.client.put(Put::new(name.maintenance_key(), reason.to_owned())).await?;
+        self.client.put(Put::new(key, value.to_owned())).await?;
         Ok(())
     }
 
@@ -475,6 +480,8 @@ impl Services {
     }
 
     /// Removes an instance and its maintenance. Its process keeps running, and does not register it again.
+    ///
+    /// If the instance's lease has just expired, this only stops agents from listing it as unconfirmed. Its process cannot learn of that.
     pub async fn deregister(&self, service: &str, id: &str) -> Result<(), ServiceError> {
         let name = InstanceName::new(service, id)?;
         let key = name.instance_key();
@@ -482,7 +489,9 @@ impl Services {
         let of_key = found.as_ref().map(|found| LeaseId(found.lease)).filter(|lease| lease.0 != 0);
         let leases = lease::of_instance(&self.client, &name, of_key).await?;
         if found.is_none() && leases.is_empty() {
-            self.unlist_expired(&name, DEREGISTERED).await?;
+            // The watches of agents report this key.
+            self.put_if_just_expired(&name, name.deregistration_key(), "").await?;
+            self.client.delete(Delete::key(name.deregistration_key())).await?;
         }
         for lease in leases {
             revoke(&self.client, lease, DEREGISTERED).await?;

@@ -11,9 +11,9 @@ const CONNECTIONS_PER_4_DESCRIPTORS: u64 = 3;
 
 pub async fn start(client: Client, mut settings: Settings) -> Result<Agent> {
     // The permissions of a socket file keep other users of this machine out, as a login does.
-    let has_only_sockets =
-        client.endpoints().all(|endpoint| endpoint.starts_with("unix:") || endpoint.starts_with("unixs:"));
-    settings.requires_tokens |= client.has_credentials() || has_only_sockets;
+    let has_socket =
+        client.endpoints().any(|endpoint| endpoint.starts_with("unix:") || endpoint.starts_with("unixs:"));
+    settings.requires_tokens |= client.has_credentials() || has_socket;
     settings.supervisor = child::supervisor_of_checks();
     let possible = tenure_server::raise_descriptor_limit().saturating_mul(CONNECTIONS_PER_4_DESCRIPTORS) / 4;
     if possible < settings.connection_count_max as u64 {

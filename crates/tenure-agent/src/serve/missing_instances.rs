@@ -49,6 +49,15 @@ const SHARE_WRITES_MAX: usize = 16;
 /// The metadata service of AWS has a unique local address.
 const METADATA_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 
+/// After an outage, the copy of the list can seem outdated for this time, because it is confirmed only every 5 s.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(7);
+
+struct Outage {
+    began_at: Instant,
+    /// When the agent last could not reach the leader.
+    leaderless_at: Option<Instant>,
+}
+
 enum Finding {
     Probe(Box<Instance>, ProbeResult),
     Removals(Vec<(OwnInstance, Cause)>),
@@ -65,7 +74,7 @@ async fn gather(agent: &Arc<Context>) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut tasks = JoinSet::new();
-    let mut cut_off_since = None;
+    let mut outage = None;
     let mut probes_left = 0;
     let mut reads_removals = false;
     let mut reads_dates = false;
@@ -82,7 +91,7 @@ async fn gather(agent: &Arc<Context>) {
             }
         }
         findings.extend(iter::from_fn(|| tasks.try_join_next()));
-        look_for_outage(agent, &mut cut_off_since);
+        look_for_outage(agent, &mut outage);
 
         let mut list = agent.catalog.list();
         let has_findings = !findings.is_empty();
@@ -156,14 +165,20 @@ async fn share_indexes(agent: &Context) {
 }
 
 /// The recovery lasts as long as the outage, up to a limit.
-fn look_for_outage(agent: &Context, cut_off_since: &mut Option<Instant>) {
-    if agent.is_cut_off() {
-        let confirmed_at = || agent.catalog.coverage().into_values().min().unwrap_or_else(Instant::now);
-        let length = cut_off_since.get_or_insert_with(confirmed_at).elapsed();
-        agent.catalog.list().recovery.extend_to(Instant::now() + length.min(RECOVERY_MAX));
-    } else {
-        *cut_off_since = None;
+fn look_for_outage(agent: &Context, outage: &mut Option<Outage>) {
+    if !agent.is_cut_off() {
+        *outage = None;
+        return;
     }
+    let now = Instant::now();
+    let began_at = || agent.catalog.coverage().into_values().min().unwrap_or(now);
+    let outage = outage.get_or_insert_with(|| Outage { began_at: began_at(), leaderless_at: None });
+    if agent.leader_poll.failure().is_some() {
+        outage.leaderless_at = Some(now);
+    } else if outage.leaderless_at.is_some_and(|at| now < at + CONFIRMATION_TIME) {
+        return;
+    }
+    agent.catalog.list().recovery.extend_to(now + (now - outage.began_at).min(RECOVERY_MAX));
 }
 
 /// Opens a connection to the registered address and port, and closes it without sending anything.

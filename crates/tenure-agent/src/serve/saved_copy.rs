@@ -38,7 +38,7 @@ pub(super) struct SavedCopy {
 }
 
 impl SavedCopy {
-    /// It must be called before the agent accepts requests.
+    /// It must be called before the agent accepts requests, or reads the cluster.
     pub(super) async fn open(agent: Arc<Context>) -> SavedCopy {
         let folder = Folder::new(&agent.settings.state_dir);
         let source = Source::of(&agent.client, &agent.settings);
@@ -46,6 +46,7 @@ impl SavedCopy {
         let clock = Clock::resume(found.as_ref().map(|found| found.written));
         if let Some(found) = &found {
             restore::offer_sets(&agent, &folder, clock, found).await;
+            restore::unconfirmed(&agent, &folder, clock, found).await;
         }
         SavedCopy { agent, folder, clock, source, found, writer: Mutex::default() }
     }

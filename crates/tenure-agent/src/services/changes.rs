@@ -57,12 +57,20 @@ pub(crate) struct Revisions {
 pub(crate) struct Causes {
     pub(crate) instances: KeyChanges,
     pub(crate) maintenance: KeyChanges,
-    /// The service and ID of each maintenance key that was written or deleted, even without an instance.
-    pub(crate) maintained: Vec<(String, String)>,
+    /// Each with a service and an ID, even if the cluster has no such instance.
+    pub(crate) orders: Vec<(String, String, Order)>,
     /// The leases of instances that have become late (true), or have recovered.
     pub(crate) leases: BTreeSet<(i64, bool)>,
     /// If the last update had all instances instead of the changes: the revision before it.
     pub(crate) reloaded_after: Option<i64>,
+}
+
+/// What an operator has asked for an instance.
+#[derive(Clone, Copy)]
+pub(crate) enum Order {
+    StartMaintenance,
+    EndMaintenance,
+    Deregister,
 }
 
 /// The updates of a cache, without their values.
@@ -192,9 +200,12 @@ impl Reported {
         self.causes.instances.add(&updates.instances, updates.revisions.0);
         self.causes.maintenance.add(&updates.maintenance, updates.revisions.1);
         let CacheUpdate { written, deleted, .. } = &updates.maintenance;
-        let keys = written.iter().map(|kv| &kv.key).chain(deleted);
-        let names = keys.filter_map(|key| InstanceName::of_key(key, MAINTENANCE));
-        self.causes.maintained.extend(names.map(|InstanceName { service, id }| (service, id)));
+        let started = written.iter().map(|kv| (&kv.key, Order::StartMaintenance));
+        for (key, order) in started.chain(deleted.iter().map(|key| (key, Order::EndMaintenance))) {
+            let deregistered = InstanceName::of_deregistration_key(key).map(|name| (name, Order::Deregister));
+            let found = deregistered.or_else(|| Some((InstanceName::of_key(key, MAINTENANCE)?, order)));
+            self.causes.orders.extend(found.map(|(name, order)| (name.service, name.id, order)));
+        }
         for &lease in &updates.leases {
             if self.shows_late(lease) == Some(!is_late(lease)) {
                 self.causes.leases.insert((lease, is_late(lease)));

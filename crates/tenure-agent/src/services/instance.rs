@@ -8,6 +8,7 @@ use crate::names;
 
 pub(crate) const INSTANCES: &str = "/services/";
 pub(super) const MAINTENANCE: &str = "/maintenance/";
+const DEREGISTRATION: &str = "/deregistered";
 
 /// The largest size of the output of a check. The rest is cut off.
 const OUTPUT_BYTES_MAX: usize = 4096;
@@ -167,6 +168,15 @@ impl InstanceName {
 
     pub(super) fn instance_key(&self) -> String {
         format!("{INSTANCES}{self}")
+    }
+
+    /// It exists only for a moment; see `Services::deregister`. Other readers skip it, because its name is invalid.
+    pub(super) fn deregistration_key(&self) -> String {
+        format!("{MAINTENANCE}{self}{DEREGISTRATION}")
+    }
+
+    pub(super) fn of_deregistration_key(key: &[u8]) -> Option<InstanceName> {
+        InstanceName::of_key(key.strip_suffix(DEREGISTRATION.as_bytes())?, MAINTENANCE)
     }
 
     pub(super) fn maintenance_key(&self) -> String {

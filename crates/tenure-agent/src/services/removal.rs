@@ -7,7 +7,7 @@ use tenure_client::{
 };
 
 use super::{
-    instance::{INSTANCES, InstanceName},
+    instance::{CUT_OFF_MAX, INSTANCES, InstanceName},
     lease::{DEREGISTERED, DROPPED, FAILED},
 };
 
@@ -20,6 +20,7 @@ pub(crate) struct Removal {
     #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the routes show it"))]
     pub(crate) lease: LeaseId,
     pub(crate) granted_at_unix_ms: i64,
+    pub(crate) had_grace: bool,
     pub(crate) end: End,
 }
 
@@ -67,6 +68,7 @@ impl Removal {
                 why,
                 lease: LeaseId(lease.id),
                 granted_at_unix_ms: lease.granted_at_unix_ms,
+                had_grace: lease.grace_ms > 0,
                 end,
             })
         })
@@ -74,6 +76,12 @@ impl Removal {
 
     pub(crate) fn is_recent(&self, now_unix_ms: i64) -> bool {
         now_unix_ms - self.end.at_unix_ms < Removal::RECENT_MS
+    }
+
+    /// Whether agents may still list the instance as unconfirmed.
+    pub(crate) fn may_be_listed(&self, now_unix_ms: i64) -> bool {
+        let age_ms = u128::try_from(now_unix_ms - self.end.at_unix_ms).unwrap_or(0);
+        self.why == Why::Expired && self.had_grace && age_ms < CUT_OFF_MAX.as_millis()
     }
 
     /// Whether nobody has asked for the removal.

@@ -42,7 +42,12 @@ pub fn of_services<'a>(
     let mut services = counts(instances.iter().copied());
     let sizes: HashMap<_, _> = services.iter().map(|one| (one.service.as_str(), size(one))).collect();
     let mut problems = Vec::new();
+    // The healthy and the late instances of each service. Those whose leases have just expired count as late.
+    let mut lateness: BTreeMap<_, _> =
+        services.iter().map(|one| (one.service.clone(), (one.healthy, one.late))).collect();
     for (service, absent) in absent_by_service(&instances, &recent) {
+        let expired = Vec::from_iter(absent.iter().copied().filter(|one| one.may_be_listed(now_ms)));
+        lateness.entry(service.to_owned()).or_default().1 += most_at_once(&expired);
         let remaining = sizes.get(service).copied().unwrap_or(0);
         problems.extend(loss(&absent, remaining).map(|detail| Problem::new(service, detail)));
     }
@@ -54,11 +59,10 @@ pub fn of_services<'a>(
     for one in &services {
         let detail = health(one, warning.contains(&one.service));
         problems.extend(detail.map(|detail| Problem::new(&one.service, detail)));
-        if is_cut_off(one.healthy, one.late) {
-            problems.push(Problem::new(
-                &one.service,
-                Detail::ServiceCutOff { healthy: one.healthy, late: one.late },
-            ));
+    }
+    for (service, (healthy, late)) in lateness {
+        if is_cut_off(healthy, late) {
+            problems.push(Problem::new(&service, Detail::ServiceCutOff { healthy, late }));
         }
     }
     let checked = recent.len();

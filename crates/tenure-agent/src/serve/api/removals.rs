@@ -148,6 +148,7 @@ mod tests {
                     why,
                     lease: LeaseId(1),
                     granted_at_unix_ms: 0,
+                    had_grace: false,
                     end,
                 })
             };

@@ -23,7 +23,7 @@ use tokio::{
 
 use self::{list::FIRST_PROBE_MAX, reload::Reload};
 pub(in crate::serve) use self::{
-    list::{Cause, LateTimes, List, ProbeResult, RECOVERY_MAX, ServiceQueue},
+    list::{Cause, KeptAbsence, LateTimes, List, ProbeResult, RECOVERY_MAX, ServiceQueue},
     response::CachedResponse,
 };
 pub(in crate::serve) use super::index::Scope;
@@ -377,8 +377,11 @@ impl Catalog {
         follower.has_checks = true;
         let first = follower.changes().await;
         let mut history = History::start(&self.services.client, &follower);
-        history.look_up(follower.take_causes()).await;
+        let mut causes = follower.take_causes();
+        let orders = mem::take(&mut causes.orders);
+        history.look_up(causes).await;
         self.list().replace(service, first, history.explain(&follower), &self.local);
+        self.list().note_orders(orders);
         self.list().note_first_read();
         self.missing_changed.notify_one();
         self.take_saved(service);
@@ -394,7 +397,7 @@ impl Catalog {
                     batch = timeout(AGE_EVERY, self.receive(&mut follower)).await.unwrap_or_default();
                 }
                 let mut causes = follower.take_causes();
-                let maintained = mem::take(&mut causes.maintained);
+                let orders = mem::take(&mut causes.orders);
                 let keep_receiving = async {
                     loop {
                         next_batch.extend(self.receive(&mut follower).await);
@@ -407,7 +410,7 @@ impl Catalog {
                 }
                 let mut list = self.list();
                 list.update(batch, history.explain(&follower), &self.local);
-                list.note_maintenance(maintained);
+                list.note_orders(orders);
                 list.trim_preview(service, &next_batch);
                 if list.has_missing() {
                     self.missing_changed.notify_one();

@@ -20,6 +20,7 @@ const CHECKSUM: &str = "sha256 ";
 
 pub(super) const MANIFEST: &str = "manifest";
 pub(super) const SERVICES: &str = "services";
+pub(super) const UNCONFIRMED: &str = "unconfirmed";
 pub(super) const NODES: &str = "nodes";
 pub(super) const SERVERS: &str = "servers";
 

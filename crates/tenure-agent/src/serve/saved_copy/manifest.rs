@@ -8,7 +8,7 @@ use tenure_x509::Certificate;
 
 use super::{
     clock::Reading,
-    folder::{Folder, MANIFEST, NODES, SERVERS, SERVICES, set_file},
+    folder::{Folder, MANIFEST, NODES, SERVERS, SERVICES, UNCONFIRMED, set_file},
 };
 use crate::serve::{copies::index::SavedIndexes, settings::Settings};
 
@@ -55,7 +55,8 @@ impl Manifest {
     }
 
     pub(super) fn files(&self) -> Vec<String> {
-        let catalog = [SERVICES, NODES, SERVERS].into_iter().filter(|_| !self.services.is_empty());
+        let catalog =
+            [SERVICES, UNCONFIRMED, NODES, SERVERS].into_iter().filter(|_| !self.services.is_empty());
         catalog
             .chain([MANIFEST])
             .map(str::to_owned)

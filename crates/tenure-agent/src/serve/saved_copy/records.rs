@@ -10,7 +10,10 @@ use tokio::time::Instant;
 use super::clock::Clock;
 use crate::{
     config::{Complete, Created, Document, Expiry, Latest, Layer, Override, items::Items},
-    serve::{copies::sets::Snapshot, instance::CheckedInstance},
+    serve::{
+        copies::{catalog::KeptAbsence, sets::Snapshot},
+        instance::CheckedInstance,
+    },
     services::{Change, CheckState, Instance, Record, Revisions, State},
 };
 
@@ -23,6 +26,17 @@ pub(super) struct SavedInstance {
     record: Record,
     checks: Vec<CheckState>,
     revisions: Revisions,
+}
+
+/// See [`KeptAbsence`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct SavedAbsence {
+    healthy: SavedInstance,
+    since_ms: i64,
+    is_shown: bool,
+    is_cut_off: bool,
+    began_in_recovery: bool,
+    has_expired: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,6 +74,35 @@ impl SavedInstance {
         let state = State::of(record.health, maintenance.is_some(), is_late);
         let instance = Instance { service, id, state, maintenance, record };
         Change { instance, is_removed: false, checks: Some(checks), revisions }
+    }
+}
+
+impl SavedAbsence {
+    pub(super) fn of(kept: KeptAbsence, clock: Clock) -> SavedAbsence {
+        let KeptAbsence { healthy, since, is_shown, is_cut_off, began_in_recovery, has_expired } = kept;
+        let healthy =
+            SavedInstance::of(&CheckedInstance::stored(healthy.instance, healthy.checks, healthy.revisions));
+        SavedAbsence {
+            healthy,
+            since_ms: clock.ms(since),
+            is_shown,
+            is_cut_off,
+            began_in_recovery,
+            has_expired,
+        }
+    }
+
+    pub(super) fn into_kept(self, clock: Clock) -> KeptAbsence {
+        let SavedAbsence { healthy, since_ms, is_shown, is_cut_off, began_in_recovery, has_expired } = self;
+        let since = clock.instant(since_ms);
+        KeptAbsence {
+            healthy: healthy.into_change(),
+            since,
+            is_shown,
+            is_cut_off,
+            began_in_recovery,
+            has_expired,
+        }
     }
 }
 

@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     clock::Clock,
-    folder::{Folder, NODES, SERVERS, SERVICES, set_file},
+    folder::{Folder, NODES, SERVERS, SERVICES, UNCONFIRMED, set_file},
     manifest::Manifest,
-    records::{SavedInstance, SavedSet},
+    records::{SavedAbsence, SavedInstance, SavedSet},
 };
 use crate::serve::{
     context::Context,
@@ -33,6 +33,16 @@ pub(super) async fn offer_sets(agent: &Context, folder: &Folder, clock: Clock, f
         if let Some(snapshot) = folder.read(&set_file(name), convert).await.and_then(|mut all| all.pop()) {
             agent.sets.offer(name, snapshot);
         }
+    }
+}
+
+/// They are needed even if the cluster answers, because it no longer has those whose leases have expired.
+pub(super) async fn unconfirmed(agent: &Context, folder: &Folder, clock: Clock, found: &Manifest) {
+    if !found.services.is_empty()
+        && let Some(all) =
+            folder.read(UNCONFIRMED, move |saved: SavedAbsence| Ok(saved.into_kept(clock))).await
+    {
+        agent.catalog.list().restore_absences(all);
     }
 }
 

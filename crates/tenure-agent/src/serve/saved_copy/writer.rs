@@ -21,9 +21,9 @@ use tokio::{
 use super::{
     budget::Budget,
     clock::Clock,
-    folder::{Folder, MANIFEST, NODES, SERVERS, SERVICES, set_file},
+    folder::{Folder, MANIFEST, NODES, SERVERS, SERVICES, UNCONFIRMED, set_file},
     manifest::{Cluster, Manifest, Source},
-    records::{SavedInstance, SavedSet},
+    records::{SavedAbsence, SavedInstance, SavedSet},
     restore,
 };
 use crate::serve::{
@@ -81,8 +81,8 @@ struct Written {
     sets: HashMap<String, Version>,
 }
 
-/// The counter of changes, which includes those of nodes, and the services that the list covers.
-type CatalogVersion = (u64, Vec<Option<String>>);
+/// The counter of changes, which includes those of nodes, the number of saved absences, and the services that the list covers.
+type CatalogVersion = (u64, usize, Vec<Option<String>>);
 
 impl Writer {
     pub(super) fn new(
@@ -278,8 +278,12 @@ impl Writer {
             }
             let version = self.catalog_version(&coverage);
             let mut instances = self.agent.catalog.list().shared(None);
-            // The next process would take them for confirmed, and they may be from a cluster that was replaced.
+            // They have their own file, because earlier versions would take them for confirmed.
             instances.retain(|one| !one.is_unconfirmed);
+            let absences = self.agent.catalog.list().absences_to_save();
+            let clock = self.clock;
+            let absences = absences.into_iter().map(move |kept| SavedAbsence::of(kept, clock));
+            self.catalog_budget.spend(self.folder.write(UNCONFIRMED, absences).await?);
             self.write_instances(SERVICES, instances).await?;
             self.write_instances(SERVERS, self.agent.servers.to_save()).await?;
             self.catalog_budget.spend(self.manifest_bytes);
@@ -321,7 +325,8 @@ impl Writer {
     }
 
     fn catalog_version(&self, coverage: &Coverage) -> CatalogVersion {
-        (self.agent.catalog.list().index(&Scope::Everything), coverage.keys().cloned().collect())
+        let list = self.agent.catalog.list();
+        (list.index(&Scope::Everything), list.absence_count_to_save(), coverage.keys().cloned().collect())
     }
 
     fn has_new_catalog(&self, coverage: &Coverage) -> bool {

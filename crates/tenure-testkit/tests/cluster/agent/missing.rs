@@ -133,7 +133,36 @@ fn an_operator_removes_an_unconfirmed_instance_whose_lease_has_expired() {
         assert_eq!(ids(&agent, PASSING).await, ["c", "d"]);
         assert_eq!(cluster.admin().get(Get::prefix("/maintenance/")).await.unwrap().kvs.len(), 1);
         assert!(services.deregister("web", "never").await.is_err());
+        services.end_maintenance("web", "b").await.unwrap();
+        sleep(SECOND / 2).await;
+        assert_eq!(ids(&agent, PASSING).await, ["b", "c", "d"]);
     });
+}
+
+#[test]
+fn a_restart_of_the_agent_keeps_its_unconfirmed_instances() {
+    // The leases have expired after the longer time.
+    for (time, is_alone) in [(15 * SECOND, true), (50 * SECOND, false), (50 * SECOND, true)] {
+        simulate(async move || {
+            let (cluster, agent, mut servers) = start(&["a", "b", "c"]).await;
+            ["a", "b", "c"].into_iter().for_each(|host| cluster.partition(host));
+            sleep(time).await;
+            assert_eq!(ids(&agent, PASSING).await.len(), 3);
+            let idle = cluster.agent("idle").await;
+            let problems = idle.get("/api/v1/problems").await.json();
+            assert!(problems.to_string().contains("service_cut_off"), "{problems}");
+            agent.stop().await;
+            if is_alone {
+                cluster.partition("reader");
+            }
+            cluster.restart("reader");
+            agent.wait_until_listening().await;
+            assert_eq!(fewest_during(&agent, 3 * SECOND).await, 3);
+            servers[0].refuse_connections();
+            sleep(6 * SECOND).await;
+            assert_eq!(ids(&agent, PASSING).await, ["b", "c"]);
+        });
+    }
 }
 
 #[test]
@@ -220,7 +249,7 @@ fn after_its_own_outage_an_agent_gives_instances_15_seconds_to_return() {
             assert_eq!(fewest_during(&agent, 5 * SECOND).await, 2);
             cluster.heal("a");
             assert_eq!(fewest_during(&agent, 9 * SECOND).await, 2);
-            assert_eq!(fewest_during(&agent, 10 * SECOND).await, 1);
+            assert_eq!(fewest_during(&agent, 4 * SECOND).await, 1);
             assert_eq!(ids(&agent, PASSING).await, ["a"]);
         });
     }

@@ -294,7 +294,7 @@ fn it_also_serves_a_unix_socket_and_tls() {
 fn a_unix_socket_of_the_cluster_counts_as_a_credential() {
     let server = Server::start();
     let (address, state) = (free_address(), server.file("state"));
-    let socket = format!("--endpoints=unix:{}", server.file("socket").display());
+    let socket = format!("--endpoints=unix:{},{}", server.file("socket").display(), free_address());
     let flags =
         [&socket, "agent", "--dns=off", "--listen", &address, "--state-dir", state.to_str().expect("text")];
     let agent = Process::start(tenure(&flags));

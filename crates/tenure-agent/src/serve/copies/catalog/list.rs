@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use self::{missing::Missing, pins::Pin, preview::Preview, unconfirmed::Recovery};
 pub(in crate::serve) use self::{
-    missing::{Cause, FIRST_PROBE_MAX, LateTimes, ProbeResult, RECOVERY_MAX},
+    missing::{Cause, FIRST_PROBE_MAX, KeptAbsence, LateTimes, ProbeResult, RECOVERY_MAX},
     preview::ServiceQueue,
 };
 use super::response::CachedResponse;

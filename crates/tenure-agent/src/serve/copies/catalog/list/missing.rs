@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::{
     serve::local::OwnInstance,
-    services::{CUT_OFF_MAX, Change, is_cut_off},
+    services::{CUT_OFF_MAX, Change, State, is_cut_off},
 };
 
 /// The longest recovery after one outage.
@@ -23,6 +23,9 @@ const RECOVERIES_MAX: Duration = RECOVERY_MAX.saturating_mul(2);
 
 /// Instances that go missing within this time count as one event. Their TTLs can differ.
 const TOGETHER_WITHIN: Duration = Duration::from_secs(60);
+
+/// After a repair, the instances return one after another. The last ones stay listed for this time.
+const REPAIR_TIME: Duration = Duration::from_secs(5);
 
 /// An instance that is cut off stays listed this long without an answer to its first probe.
 pub(in crate::serve) const FIRST_PROBE_MAX: Duration = Duration::from_secs(2);
@@ -41,6 +44,8 @@ pub(in crate::serve) type LateTimes = BTreeMap<OwnInstance, Duration>;
 pub(super) struct Missing {
     pub(super) instances: BTreeMap<OwnInstance, Absence>,
     asked_at: Option<Instant>,
+    /// When the instances that are cut off last outnumbered the healthy ones.
+    outnumbered_at: Option<Instant>,
 }
 
 pub(super) struct Absence {
@@ -51,6 +56,8 @@ pub(super) struct Absence {
     pub(super) is_shown: bool,
     /// Why the cluster has removed it. `None` until it has, and the agent has asked.
     pub(super) cause: Option<Cause>,
+    /// Only if the cluster has removed it. Otherwise, maintenance ends the absence.
+    pub(super) is_in_maintenance: bool,
     since: Instant,
     /// It was late before the agent saw it. Until the agent has asked the cluster, `since` is only when it did.
     pub(super) lacks_date: bool,
@@ -58,6 +65,16 @@ pub(super) struct Absence {
     is_cut_off: bool,
     probe: Option<ProbeResult>,
     probed_at: Option<Instant>,
+}
+
+/// What the saved copy keeps of an [`Absence`].
+pub(in crate::serve) struct KeptAbsence {
+    pub(in crate::serve) healthy: Change,
+    pub(in crate::serve) since: Instant,
+    pub(in crate::serve) is_shown: bool,
+    pub(in crate::serve) is_cut_off: bool,
+    pub(in crate::serve) began_in_recovery: bool,
+    pub(in crate::serve) has_expired: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,12 +107,46 @@ impl Absence {
             listed,
             is_shown,
             cause: None,
+            is_in_maintenance: false,
             since: now,
             lacks_date: !is_shown,
             began_in_recovery: is_shown && in_recovery,
             is_cut_off: false,
             probe: None,
             probed_at: None,
+        }
+    }
+
+    /// Other removed instances may come from a cluster that was replaced.
+    pub(super) fn is_worth_saving(&self) -> bool {
+        (self.is_shown || self.is_cut_off) && (!self.listed.is_removed || self.cause == Some(Cause::Expired))
+    }
+
+    pub(super) fn to_kept(&self) -> KeptAbsence {
+        let Absence { since, is_shown, is_cut_off, began_in_recovery, .. } = *self;
+        let has_expired = self.listed.is_removed;
+        KeptAbsence {
+            healthy: self.healthy.clone(),
+            since,
+            is_shown,
+            is_cut_off,
+            began_in_recovery,
+            has_expired,
+        }
+    }
+
+    pub(super) fn of_kept(kept: KeptAbsence) -> Absence {
+        let KeptAbsence { healthy, since, is_shown, is_cut_off, began_in_recovery, has_expired } = kept;
+        let mut listed = Change { is_removed: has_expired, ..healthy.clone() };
+        listed.instance.state = State::Late;
+        Absence {
+            cause: has_expired.then_some(Cause::Expired),
+            lacks_date: false,
+            began_in_recovery,
+            is_cut_off,
+            // It stays listed until its next probe has a result.
+            probe: (is_shown && is_cut_off).then_some(ProbeResult::Accepted),
+            ..Absence::new(healthy, listed, is_shown, false, since)
         }
     }
 
@@ -117,8 +168,8 @@ impl Absence {
             Some(result) => result == ProbeResult::Accepted,
             None => self.is_shown && now < self.since + FIRST_PROBE_MAX,
         };
-        self.may_return(in_recovery, now)
-            || self.is_cut_off && is_serving && (self.is_shown || !self.lacks_cause())
+        let is_reachable = self.is_cut_off && is_serving && (self.is_shown || !self.lacks_cause());
+        !self.is_in_maintenance && (is_reachable || self.may_return(in_recovery, now))
     }
 
     fn may_return(&self, in_recovery: bool, now: Instant) -> bool {
@@ -151,10 +202,15 @@ impl Missing {
         let certain_count =
             self.instances.values().filter(|one| one.is_silent(now) && !one.lacks_cause()).count();
         let was_cut_off = self.instances.values().any(|one| one.is_cut_off);
-        let are_cut_off = match was_cut_off {
+        let outnumber = match was_cut_off {
             true => healthy_count < silent_count,
             false => is_cut_off(healthy_count, certain_count),
         };
+        if outnumber {
+            self.outnumbered_at = Some(now);
+        }
+        let are_cut_off =
+            outnumber || was_cut_off && self.outnumbered_at.is_some_and(|at| now < at + REPAIR_TIME);
         for one in self.instances.values_mut() {
             one.is_cut_off = are_cut_off && one.is_silent(now);
         }

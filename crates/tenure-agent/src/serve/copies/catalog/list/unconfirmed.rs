@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{
     List, Listing,
-    missing::{Absence, Cause, LateTimes, Missing, ProbeResult},
+    missing::{Absence, Cause, KeptAbsence, LateTimes, Missing, ProbeResult, RECOVERY_MAX},
 };
 use crate::{
     serve::{
@@ -18,7 +18,7 @@ use crate::{
         instance::CheckedInstance,
         local::{Local, OwnInstance, split_id},
     },
-    services::{Change, Health, Instance, State, abandoned},
+    services::{Change, Health, Instance, Order, State, abandoned},
 };
 
 /// The time in which instances register again, after this agent's outage or after the cluster's data was replaced.
@@ -77,6 +77,7 @@ impl List {
             _ if !may_keep => None,
             Some(mut absence) => {
                 absence.listed = listed.clone();
+                absence.is_in_maintenance &= listed.is_removed;
                 absence.cause = absence.cause.filter(|_| listed.is_removed);
                 Some(absence)
             }
@@ -213,14 +214,51 @@ impl List {
         }
     }
 
-    /// Unlists the instances that the cluster no longer has, if their maintenance keys have changed. See `Services::deregister`.
-    pub(in crate::serve) fn note_maintenance(&mut self, names: Vec<(String, String)>) {
-        for (service, id) in names {
+    /// Applies orders for missing instances that the cluster has removed. Other instances change by themselves.
+    pub(in crate::serve) fn note_orders(&mut self, orders: Vec<(String, String, Order)>) {
+        for (service, id, order) in orders {
             let missing = self.missing.get_mut(&service.to_ascii_lowercase());
             let absence = missing.and_then(|missing| missing.instances.get_mut(&OwnInstance { service, id }));
-            if let Some(absence) = absence.filter(|one| one.listed.is_removed) {
-                absence.cause = Some(Cause::Requested);
+            let Some(absence) = absence.filter(|one| one.listed.is_removed) else { continue };
+            match order {
+                Order::StartMaintenance => absence.is_in_maintenance = true,
+                Order::EndMaintenance => absence.is_in_maintenance = false,
+                Order::Deregister => absence.cause = Some(Cause::Requested),
             }
+        }
+    }
+
+    /// The missing instances that the next process of this agent should list too.
+    pub(in crate::serve) fn absences_to_save(&self) -> Vec<KeptAbsence> {
+        self.absences_worth_saving().map(Absence::to_kept).collect()
+    }
+
+    /// It can change while the list stays the same.
+    pub(in crate::serve) fn absence_count_to_save(&self) -> usize {
+        self.absences_worth_saving().count()
+    }
+
+    fn absences_worth_saving(&self) -> impl Iterator<Item = &Absence> {
+        self.missing
+            .values()
+            .flat_map(|missing| missing.instances.values())
+            .filter(|one| one.is_worth_saving())
+    }
+
+    /// Call it before the first read of the cluster.
+    pub(in crate::serve) fn restore_absences(&mut self, all: Vec<KeptAbsence>) {
+        for kept in all {
+            if kept.began_in_recovery {
+                self.recovery.extend_to(kept.since + RECOVERY_MAX);
+            }
+            let absence = Absence::of_kept(kept);
+            let change = if absence.is_shown { &absence.healthy } else { &absence.listed }.clone();
+            let missing = self.missing.entry(change.instance.service.to_ascii_lowercase()).or_default();
+            if absence.is_shown {
+                missing.ask(Instant::now());
+            }
+            missing.instances.insert(OwnInstance::of(&change.instance), absence);
+            self.apply(change);
         }
     }
 
