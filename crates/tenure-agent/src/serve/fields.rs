@@ -30,6 +30,10 @@ impl Fields {
             Value::Object(rest) => {
                 Ok(Fields { prefix: format!("{}{name}.", self.prefix), known: Vec::new(), rest })
             }
+            // Tools that convert HCL to JSON write a block as a list.
+            Value::Array(mut blocks) if matches!(blocks[..], [Value::Object(_)]) => {
+                self.inner(name, blocks.remove(0))
+            }
             _ => Err(self.invalid(name, "must be an object")),
         }
     }

@@ -67,7 +67,7 @@ pub(super) struct Defined {
     pub(super) spec: CheckSpec,
     /// The field `Status`.
     pub(super) first_level: Option<Level>,
-    /// Set if it may not connect to its target now. That stops only a new check.
+    /// Set if it may not connect to its target now, or has a field that earlier versions accepted. That stops only a new check.
     pub(super) refusal: Option<Problem>,
     connection: Connection,
 }

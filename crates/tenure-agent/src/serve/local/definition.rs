@@ -106,7 +106,11 @@ impl Definition {
 
     /// Why it is not accepted as new. Saved registrations are resumed regardless.
     pub(super) fn refusal(&self) -> Option<Problem> {
-        self.refusal.clone().or_else(|| self.checks.iter().find_map(|check| check.refusal.clone()))
+        self.refusal.clone().or_else(|| self.refusal_of_checks())
+    }
+
+    pub(super) fn refusal_of_checks(&self) -> Option<Problem> {
+        self.checks.iter().find_map(|check| check.refusal.clone())
     }
 
     /// Adds the checks of its predecessor. A request must not choose where a check from a file connects: it may reach any host.

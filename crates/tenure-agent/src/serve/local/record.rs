@@ -176,17 +176,15 @@ fn addresses_and_weights(fields: &mut Fields, is_from_file: bool) -> Result<Deta
         details.addresses.insert(tag, address);
         inner.finish()?;
     }
-    let mut weights = fields.take("Weights");
-    // In Consul, only files have these defaults.
-    if is_from_file && let Some(Value::Object(weights)) = &mut weights {
-        let given = Fields::new(weights.clone());
-        let missing = ["Passing", "Warning"].into_iter().filter(|name| given.peek(name).is_none());
-        weights.extend(missing.map(|name| (name.to_owned(), 1.into())));
-    }
-    if let Some(value) = weights.filter(|value| !is_empty(value)) {
+    // In Consul, only files have defaults.
+    if let Some(value) =
+        fields.take("Weights").filter(|value| !is_empty(value) || is_from_file && value.is_object())
+    {
         let mut inner = fields.inner("Weights", value)?;
-        details.weights =
-            Some(Weights { passing: inner.required("Passing")?, warning: inner.or_default("Warning")? });
+        let passing =
+            if is_from_file { inner.optional("Passing")?.unwrap_or(1) } else { inner.required("Passing")? };
+        let warning = inner.optional("Warning")?.unwrap_or(is_from_file.into());
+        details.weights = (passing > 0 || warning > 0).then_some(Weights { passing, warning });
         inner.finish()?;
     }
     Ok(details)

@@ -58,6 +58,7 @@ impl Local {
     ) -> Result<()> {
         for object in &file.services {
             let definition = self.validate(Source::new(Origin::File, object))?;
+            definition.refusal_of_checks().map_or(Ok(()), Err)?;
             if let Some(problem) = definition.refusal() {
                 tracing::warn!(file = %path.display(), %problem, "a setting has no effect");
             }
@@ -85,7 +86,7 @@ impl Local {
             let unknown = || Problem::invalid(format!("field ServiceID: no file declares the ID {key:?}"));
             let source = sources.get_mut(&key).ok_or_else(unknown)?;
             source.add([added]);
-            self.validate(source.clone())?.refusal().map_or(Ok(()), Err)?;
+            self.validate(source.clone())?.refusal_of_checks().map_or(Ok(()), Err)?;
         }
         Ok(())
     }

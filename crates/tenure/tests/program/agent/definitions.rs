@@ -21,7 +21,7 @@ fn the_files_of_consul_load() {
         ("comment.hcl", "# none yet"),
         ("empty.json", ""),
         ("object.json", "{}"),
-        ("db.json", r#"{"service": {"name": "db", "weights": {"warning": 0}, "meta": [{"a": "b"}]}}"#),
+        ("db.json", r#"{"service": {"name": "db", "weights": [{"warning": 0}], "meta": [{"a": "b"}]}}"#),
         (
             "web.hcl",
             r#"service { "name" = "web", weights { passing = 5 }
@@ -45,6 +45,9 @@ fn the_files_of_consul_load() {
     wait_for_ids(&agent, "mail", &["mail"]);
     assert!(agent.process.stderr.wait_for("data_dir, encrypt").contains("have no effect"));
     assert_eq!(agent.process.stderr.find("s3cret"), None);
+    consul(r#"service { name = "mail" check { id = "serfHealth" ttl = "1h" } }"#);
+    agent.process.stderr.wait_for("is reserved");
+    assert_eq!(agent.get("/v1/agent/checks").json().get("serfHealth"), None);
     consul(r#"servce { name = "mail" }"#);
     agent.process.stderr.wait_for("field servce: is unknown; did you mean service?");
     if !is_secured() {
