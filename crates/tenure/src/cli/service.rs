@@ -215,8 +215,9 @@ pub struct ServiceMaintenance {
 
 /// Remove an instance from the list
 ///
-/// Its process keeps running, and does not register it again. But if the instance's lease has expired, its process cannot learn of the
-/// removal, and registers it when it reaches the cluster again. To keep such an instance out, use `tenure service maintenance`.
+/// Its process keeps running, and does not register it again. The exception is an instance whose lease has already expired. Its
+/// process cannot learn of the removal, so it registers the instance again when it reconnects to the cluster. To keep such an instance out
+/// of service, use `tenure service maintenance` instead.
 ///
 /// If two processes have the same ID, this applies to both. With etcd, it reaches only the listed process, and only if its lease has no
 /// other keys. With etcd, revoking the lease also deregisters the instance.
