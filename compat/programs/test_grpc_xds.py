@@ -95,7 +95,9 @@ class Mesh:
         return port
 
     def listed(self, service):
-        return [row["Service"]["Port"] for row in self.agent.get(f"/v1/health/service/{service}?passing").json()]
+        token = self.state / "tokens" / "read"
+        query = f"passing&token={token.read_text().strip()}" if token.exists() else "passing"
+        return [row["Service"]["Port"] for row in self.agent.get(f"/v1/health/service/{service}?{query}").json()]
 
     def log(self):
         """Includes the agent's earlier runs."""

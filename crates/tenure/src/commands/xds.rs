@@ -48,7 +48,8 @@ impl Connection {
             token: args.token_file.as_deref().map(token).transpose()?,
             ca_file: args.ca_file.as_ref().map(|path| ca_file(path.as_ref())).transpose()?,
         };
-        let is_local = args.xds.ip().map_or(args.xds.host == "localhost", |ip| ip.is_loopback());
+        let is_localhost = args.xds.host.trim_end_matches('.').eq_ignore_ascii_case("localhost");
+        let is_local = args.xds.ip().map_or(is_localhost, |ip| ip.is_loopback());
         if !is_local && connection.token.is_none() {
             warn("an agent that other machines can reach requires a token; add --token-file");
         } else if !is_local && connection.ca_file.is_none() && !args.allow_plain_http {

@@ -94,6 +94,7 @@ fn only_a_missing_token_causes_a_warning() {
         ("--xds=agent:1 --token-file=token --allow-plain-http", ""),
         ("--admin=0.0.0.0:1 --allow-remote-admin", ""),
         ("--xds=localhost:1 --token-file=token --admin=2", ""),
+        ("--xds=LocalHost.:1 --token-file=token", ""),
         ("--xds=agent:1 --token-file=token --ca-file=ca.pem", ""),
     ] {
         let (code, _, said) = run(files.command(&format!("xds bootstrap envoy {flags}")));
