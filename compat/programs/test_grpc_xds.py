@@ -96,8 +96,9 @@ class Mesh:
 
     def listed(self, service):
         token = self.state / "tokens" / "read"
-        query = f"passing&token={token.read_text().strip()}" if token.exists() else "passing"
-        return [row["Service"]["Port"] for row in self.agent.get(f"/v1/health/service/{service}?{query}").json()]
+        headers = {"X-Consul-Token": token.read_text().strip()} if token.exists() else {}
+        rows = requests.get(f"{self.agent.url}/v1/health/service/{service}?passing", headers=headers, timeout=DEADLINE_SECONDS).json()
+        return [row["Service"]["Port"] for row in rows]
 
     def log(self):
         """Includes the agent's earlier runs."""
