@@ -125,16 +125,10 @@ pub(super) fn separate(object: Map<String, Value>, origin: Origin) -> Result<(Op
     if id.len() > ID_BYTES_MAX {
         return Err(fields.invalid("ID", format!("must not be longer than {ID_BYTES_MAX} bytes")));
     }
-    if let Some(refusal) = refuse_reserved(&fields, "ID", &id) {
-        return Err(refusal);
+    if ["serfHealth", NODE_MAINTENANCE].contains(&&*id) || id.starts_with(SERVICE_MAINTENANCE) {
+        return Err(fields.invalid("ID", format!("{id:?} is reserved")));
     }
     Ok((fields.text("ServiceID")?, Added { id, origin, check }))
-}
-
-/// The agent lists its own checks with these IDs.
-fn refuse_reserved(fields: &Fields, name: &str, id: &str) -> Option<Problem> {
-    let is_reserved = ["serfHealth", NODE_MAINTENANCE].contains(&id) || id.starts_with(SERVICE_MAINTENANCE);
-    is_reserved.then(|| fields.invalid(name, format!("{id:?} is reserved")))
 }
 
 /// `name` is the field of `outer` that had the value. The ID is empty if it has none.
@@ -162,7 +156,6 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
                 .map(|(name, _, max)| {
                     fields.invalid(name, format!("must not be longer than {max} characters"))
                 });
-            refusal = refusal.or(id.as_ref().and_then(|id| refuse_reserved(&fields, "CheckID", id)));
             first_level = fields.level("Status")?;
             fields.refuse_namespaces()?;
             connection.server_name = fields.text("TLSServerName")?;

@@ -224,23 +224,18 @@ fn a_name_or_notes_that_would_be_cut_are_refused() {
 }
 
 #[test]
-fn reserved_ids_and_fields_that_would_be_dropped_are_refused() {
+fn fields_that_the_catalog_would_drop_are_refused() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let agent = cluster.agent("a").await;
-        let node = |field: &str, value| json!({"Node": "x", "Address": "10.0.0.1", field: value});
-        for (path, body, field) in [
-            (
-                "agent/service",
-                json!({"Name": "web", "Check": {"CheckID": "serfHealth", "TTL": "1h"}}),
-                "CheckID",
-            ),
-            ("catalog", node("Locality", json!({"Region": "eu"})), "Locality"),
-            ("catalog", node("Check", json!({"Name": "c", "Interval": "1s"})), "Interval"),
+        for (field, value, refused_field) in [
+            ("Locality", json!({"Region": "eu"}), "Locality"),
+            ("Check", json!({"Name": "c", "Interval": "1s"}), "Interval"),
         ] {
-            let refused = agent.put(&format!("/v1/{path}/register"), body).await;
+            let node = json!({"Node": "x", "Address": "10.0.0.1", field: value});
+            let refused = agent.put("/v1/catalog/register", node).await;
             let text = String::from_utf8_lossy(&refused.body);
-            assert!(text.contains(&format!("{field}: ")), "{text}");
+            assert!(text.contains(&format!("{refused_field}: is not supported")), "{text}");
         }
     });
 }

@@ -37,7 +37,7 @@ fn the_files_of_consul_load() {
     assert_eq!(services["db"]["Weights"], json!({"Passing": 1, "Warning": 0}));
     assert_eq!(services["db"]["Meta"], json!({"a": "b"}));
 
-    let consul = |text| {
+    let consul = |text: &str| {
         fs::write(dir.join("consul.hcl"), text).expect("a file");
         agent.process.signal(Signal::HUP);
     };
@@ -45,9 +45,9 @@ fn the_files_of_consul_load() {
     wait_for_ids(&agent, "mail", &["mail"]);
     assert!(agent.process.stderr.wait_for("data_dir, encrypt").contains("have no effect"));
     assert_eq!(agent.process.stderr.find("s3cret"), None);
-    consul(r#"service { name = "mail" check { id = "serfHealth" ttl = "1h" } }"#);
-    agent.process.stderr.wait_for("is reserved");
-    assert_eq!(agent.get("/v1/agent/checks").json().get("serfHealth"), None);
+    let long = format!(r#"service {{ name = "mail" check {{ name = "{}" ttl = "1h" }} }}"#, "n".repeat(257));
+    consul(&long);
+    assert!(!agent.process.stderr.wait_for("must not be longer").contains("has no effect"));
     consul(r#"servce { name = "mail" }"#);
     agent.process.stderr.wait_for("field servce: is unknown; did you mean service?");
     if !is_secured() {

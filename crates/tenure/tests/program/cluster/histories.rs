@@ -22,6 +22,8 @@ fn a_new_cluster_waits_for_all_its_members_and_answers_no_read() {
             .lines()
             .any(|line| line.contains(WAITS) && line.contains("n3 (") && !line.contains("n2 ("))
     });
+    // Until then, a request gets no response at all.
+    cluster.wait_for(0, "ready to serve client requests");
     assert_eq!(cluster.members[0].fails(&["get", "k", "--serializable", "--command-timeout=1s"]).0, 69);
     cluster.restart_with(2, &[&all]);
     cluster.done(&["put", "k", "v", "--ttl", "1h"]);
