@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tenure_client::Put;
-use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, eventually, simulate};
+use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, simulate};
 use tenure_xds::Kind;
 use tokio::time::{Instant, sleep};
 
@@ -115,7 +115,7 @@ fn instances_that_expired_in_an_outage_get_time_to_return() {
             assert_quiet(&mut ads, LONG).await;
             assert!(keys(&cluster, "/services/").await.is_empty());
             cluster.heal("a");
-            eventually("the copy is confirmed", async || agent.metric("list_age_seconds").await < 10.0).await;
+            agent.wait_until_healthy().await;
             let ended_at = Instant::now();
             if returns {
                 cluster.heal("b");
