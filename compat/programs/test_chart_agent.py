@@ -96,7 +96,7 @@ def test_a_dead_node_takes_neither_the_api_nor_dns_nor_the_registrations(plane, 
     wait_for("the new routes", lambda: routes(plane, "tenure-agent", 8600) == routes(plane, "tenure-agent-any", 8500) == {spare.address})
     assert web(spare.address)
     # Kubernetes needs up to eight minutes to move the volume, and a third of the TTL may have passed.
-    (lease,) = tenure(plane, "lease ls")
+    (lease,) = (one for one in tenure(plane, "lease ls") if one["holder"].startswith("web/"))
     assert lease["ttl_ms"] * 2 / 3 > 8 * 60_000
     assert run("dig", "+short", "-p", "8600", f"@{spare.address}", "web.service.consul") == f"{GATEWAY}\n"
 

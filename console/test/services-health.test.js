@@ -72,16 +72,6 @@ test('each state has a time, and other changes do not move it', async (t) => {
   assert.ok((await rows('services/dated?since')).every((one) => one.since));
 });
 
-test('late instances that accept connections are marked as unconfirmed', async (t) => {
-  const accepting = new URL(cluster.members[0].url).host;
-  for (const id of ['one', 'two']) await abandon(`cut/${id}`, { grace_ms: 3_600_000 }, cluster, accepting);
-  await abandon('cut/dead', { grace_ms: 3_600_000 });
-  const page = await open(t, agent, 'service?name=cut');
-  for (const id of ['one', 'two']) await see(row(page, id), /^unconfirmed$/);
-  await see(row(page, 'dead'), /^late$/);
-  for (const id of ['one', 'two', 'dead']) await cluster.json('service', 'deregister', 'cut', id);
-});
-
 test('a dead service stays visible until it is back, also in a console that starts later', async (t) => {
   assert.deepEqual(await rows('services?lost'), []);
   await put('partly/b');
@@ -150,4 +140,13 @@ test('each check of an instance and of its node has its own result', async (t) =
   await see(result('disk'), '99 % full');
   await consulPut(agent, 'catalog/register', { Node: 'rds', Address: '127.0.0.9' });
   await see(row(page, 'rds'), 'external node');
+});
+
+test('late instances that accept connections are marked as unconfirmed', async (t) => {
+  const accepting = new URL(cluster.members[0].url).host;
+  for (const id of ['one', 'two']) await abandon(`cut/${id}`, { grace_ms: 3_600_000 }, cluster, accepting);
+  await abandon('cut/dead', { grace_ms: 3_600_000 });
+  const page = await open(t, agent, 'service?name=cut');
+  for (const id of ['one', 'two']) await see(row(page, id), /^unconfirmed$/);
+  await see(row(page, 'dead'), /^late$/);
 });
