@@ -16,11 +16,15 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Predicate;
 import java.util.regex.Pattern;
 import org.junit.jupiter.api.Test;
 
 /** Behind a proxy for gRPC, one stream can be silent while the others of its connection work. */
 class SilentStreamTest extends StreamFixture {
+    /** The headers of an HTTP/2 frame and of a gRPC message. */
+    private static final int EMPTY_REQUEST_BYTES = 9 + 5;
+
     @Test
     void watchesOfKeysAndLeasesContinue() throws Exception {
         Lease lease = other.grant(LeaseSpec.ttl(LONG).key(name, "first"));
@@ -91,19 +95,36 @@ class SilentStreamTest extends StreamFixture {
     void copiesDoNotFallInStepWithTheRoundRobinOfTwoProxies() {
         other.put(name, "value");
         try (Proxy second = Proxy.to(server.endpoint())) {
-            silenceAfterPauses(faults);
-            silenceAfterPauses(new StreamFaults(second));
+            faults.silenceFrom(isAfterPause());
+            new StreamFaults(second).silenceFrom(isAfterPause());
             try (Tenure client = settings().endpoints(proxy.endpoint(), second.endpoint()).build()) {
                 assertThat(client.get(name).version()).isOne();
             }
         }
     }
 
+    @Test
+    void pairsOfCopiesAreSentEvenIfTheProbesAreLostToo() {
+        other.put(name, "value");
+        try (Proxy second = Proxy.to(server.endpoint())) {
+            StreamFaults[] balancers = {faults, new StreamFaults(second)};
+            try (Tenure client = settings().endpoints(proxy.endpoint(), second.endpoint()).build()) {
+                client.ping();
+                for (StreamFaults balancer : balancers) {
+                    Predicate<String> isAlone = isAfterPause();
+                    // The empty request that opens a connection passes.
+                    balancer.silenceFrom(frame -> frame.contains(name) ? isAlone.test(frame) : frame.length() > EMPTY_REQUEST_BYTES);
+                }
+                assertThat(client.get(name).version()).isOne();
+            }
+        }
+    }
+
     /** During each pause, other calls take the turns of all members that work. */
-    private void silenceAfterPauses(StreamFaults balancer) {
+    private Predicate<String> isAfterPause() {
         long pauseNanos = 200_000_000;
         AtomicLong sentAt = new AtomicLong(System.nanoTime() - pauseNanos);
-        balancer.silenceFrom(frame -> frame.contains(name) && System.nanoTime() - sentAt.getAndSet(System.nanoTime()) >= pauseNanos);
+        return frame -> frame.contains(name) && System.nanoTime() - sentAt.getAndSet(System.nanoTime()) >= pauseNanos;
     }
 
     @Test

@@ -130,7 +130,7 @@ final class HedgedCall<T> {
             // They may lead to the silent member too.
             connection.closeIdleStreams();
             ask(member, Loop.RETRY_PAUSE);
-            if (isLate && (isOvertaken || members.all.size() == 1) && !isInTransit()) {
+            if (isLate && !isInTransit()) {
                 // With round robin, two attempts in a row reach different members, whatever other calls do.
                 ask(member, Loop.RETRY_PAUSE);
             }
