@@ -28,6 +28,8 @@ pub(super) struct Values {
     pub(super) hazards: Vec<String>,
     /// All errors are reported together.
     pub(super) errors: Vec<String>,
+    /// The variables with one of the [`PREFIXES`] that set no flag.
+    pub(super) unknown_variables: Vec<String>,
     /// The data directory in a variable that the configuration file has replaced.
     pub(super) ignored_data_dir: Option<String>,
     /// The settings are for a restore, so hazards do not matter.
@@ -196,10 +198,6 @@ const OF_OTHERS: [&str; 12] = [
 /// A variable of etcd that is not a flag. It lets etcd run on untested architectures.
 const NO_FLAG_OF_ETCD: &str = "UNSUPPORTED_ARCH";
 
-/// Before version 3.4, these variables made etcd require certificates. Each comes with the flag that does so now.
-const REMOVED_FROM_ETCD: [(&str, &str); 2] =
-    [("CA_FILE", "trusted-ca-file"), ("PEER_CA_FILE", "peer-trusted-ca-file")];
-
 /// Without these paths, the server would start on other data, or with other settings.
 const DECISIVE_PATHS: [&str; 2] = ["data-dir", "config-file"];
 
@@ -225,14 +223,7 @@ fn from_env(values: &mut Values, env: impl IntoIterator<Item = (String, String)>
         }
     }
     for (prefix, name) in unknown {
-        if let Some((_, flag)) = REMOVED_FROM_ETCD.iter().find(|(old, _)| prefix == "ETCD_" && *old == name)
-            && values.get(flags::find(flag).expect("it is in the table")).is_none()
-        {
-            values
-                .hazards
-                .push(format!("{prefix}{name} has no effect; set --{flag}, or remove the variable"));
-            continue;
-        }
+        values.unknown_variables.push(format!("{prefix}{name}"));
         let messages =
             if is_dangerous_typo(values, name) { &mut values.hazards } else { &mut values.warnings };
         messages.extend(unknown_variable(prefix, name));

@@ -623,11 +623,16 @@ fn the_environment_comes_after_flags_and_ours_before_etcds() {
 
 #[test]
 fn a_variable_that_made_old_versions_of_etcd_require_certificates_is_refused() {
-    for (name, flag) in
-        [("ETCD_CA_FILE", "--trusted-ca-file"), ("ETCD_PEER_CA_FILE", "--peer-trusted-ca-file")]
+    let peers = ["--listen-peer-urls=https://127.0.0.1:2380", "--peer-auto-tls"];
+    for (name, tls, prefix) in
+        [("ETCD_CA_FILE", [HTTPS, "--auto-tls"], "--"), ("ETCD_PEER_CA_FILE", peers, "--peer-")]
     {
-        let error = read(&[], &[(name, "ca.pem")]).expect_err(name).to_string();
-        assert!(error.contains(&format!("{name} has no effect; set {flag}")), "{error}");
+        let env = [(name, "ca.pem")];
+        let error = read(&tls, &env).expect_err(name).to_string();
+        assert!(error.contains(&format!("{name} has no effect; set {prefix}trusted-ca-file")), "{error}");
+        // Programs that use etcd also read these variables.
+        serve_with(&[], &env);
+        serve_with(&[tls[0], tls[1], &format!("{prefix}client-cert-auth=false")], &env);
     }
 }
 

@@ -54,6 +54,8 @@ pub struct TlsFlags {
     pub crl: &'static str,
     pub hostnames: &'static str,
     pub common_names: &'static str,
+    /// Before version 3.4, this variable made etcd require certificates.
+    pub former_ca_variable: &'static str,
 }
 
 pub(crate) static CLIENTS: TlsFlags = TlsFlags {
@@ -69,6 +71,7 @@ pub(crate) static CLIENTS: TlsFlags = TlsFlags {
     crl: "client-crl-file",
     hostnames: "client-cert-allowed-hostname",
     common_names: "",
+    former_ca_variable: "ETCD_CA_FILE",
 };
 
 pub(crate) static MEMBERS: TlsFlags = TlsFlags {
@@ -84,6 +87,7 @@ pub(crate) static MEMBERS: TlsFlags = TlsFlags {
     crl: "peer-crl-file",
     hostnames: "peer-cert-allowed-hostname",
     common_names: "peer-cert-allowed-cn",
+    former_ca_variable: "ETCD_PEER_CA_FILE",
 };
 
 /// These count for both kinds of connections.
@@ -142,7 +146,7 @@ impl Settings {
         }
         let ca = self.file(flags.ca);
         if ca.is_none() {
-            self.check_empty_ca(flags);
+            self.check_intended_ca(flags);
             let why = format!("it needs --{} with the CA that signs these certificates", flags.ca);
             for name in [flags.require, flags.crl, flags.hostnames, flags.common_names] {
                 if !name.is_empty() && self.is_changed(name) {
@@ -183,12 +187,18 @@ impl Settings {
         })
     }
 
-    /// In a script, an unset variable leaves the flag empty, and the server would accept everyone. Files are exempt, because etcd's sample
-    /// file has the empty setting.
-    fn check_empty_ca(&mut self, flags: &'static TlsFlags) {
-        let TlsFlags { ca, require, .. } = flags;
-        if self.is_set(ca) && self.origin(ca) == format!("--{ca}") && !self.is_set(require) {
+    /// Without a CA, the server accepts everyone. So this reports signs that the user meant to name one.
+    fn check_intended_ca(&mut self, flags: &'static TlsFlags) {
+        let TlsFlags { ca, require, former_ca_variable, .. } = flags;
+        if self.is_set(require) {
+            return;
+        }
+        // In a script, an unset variable leaves the flag empty. Files are exempt, because etcd's sample file has the empty setting.
+        if self.is_set(ca) && self.origin(ca) == format!("--{ca}") {
             self.hazard(format!("--{ca} is empty; give it a path, or add --{require}=false"));
+        }
+        if self.values.unknown_variables.iter().any(|name| name == former_ca_variable) {
+            self.hazard(format!("{former_ca_variable} has no effect; set --{ca}, or remove the variable"));
         }
     }
 

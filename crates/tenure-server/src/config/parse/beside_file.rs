@@ -43,6 +43,7 @@ pub(super) fn merge(mut file: Values, path: &str, given: Values, layout: Layout)
     file.warnings.extend(given.warnings);
     file.hazards.extend(given.hazards);
     file.errors.extend(given.errors);
+    file.unknown_variables = given.unknown_variables;
     file
 }
 
