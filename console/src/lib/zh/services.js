@@ -20,6 +20,8 @@ export const SERVICES = {
   Deregister: '注销',
   'Deregister {name}?': '注销 {name}？',
   'It leaves the list. Its process keeps running, and does not register it again.': '实例将从列表中移除。其进程继续运行，但不会重新注册。',
+  'It leaves the list. If its lease has expired, its process registers it again when it reconnects. To keep it out of service, use maintenance.':
+    '实例将从列表中移除。如果其租约已过期，其进程会在重新连接后再次注册。如需阻止其接收请求，请使用维护模式。',
   'The instance was deregistered.': '实例已注销。',
   Schedule: '调度规则',
   'Time zone': '时区',

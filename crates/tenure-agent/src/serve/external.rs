@@ -13,7 +13,10 @@ use hyper::StatusCode;
 use tenure_client::Get;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-pub(super) use self::request::{CatalogOperation, Deregistration, Registration};
+pub(super) use self::{
+    draft::Statuses,
+    request::{CatalogOperation, Deregistration, Registration},
+};
 use self::{
     draft::{Draft, Owner, Written},
     request::Part,
@@ -118,6 +121,16 @@ pub(super) async fn deregister(
     };
     let _ = timeout(VISIBLE_WAIT_MAX, until_gone).await;
     Ok(())
+}
+
+/// Asks the cluster, because a copy can lag behind. `None` if there is no such external node. The result may lack checks that are not `wanted`.
+pub(super) async fn read_statuses<'a>(
+    agent: &Context,
+    node: &str,
+    wanted: impl IntoIterator<Item = &'a String>,
+) -> Result<Option<Statuses>> {
+    let wanted = wanted.into_iter().map(String::as_str).collect();
+    Draft::read(agent.client.clone(), node).await?.into_statuses(wanted).await
 }
 
 async fn write(agent: &Context, node: &str, edit: Edit<'_>) -> Result<Outcome> {

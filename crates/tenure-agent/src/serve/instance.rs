@@ -27,6 +27,7 @@ pub(super) struct Check<'a> {
     pub(super) output: &'a str,
     pub(super) is_of_node: bool,
     pub(super) definition: Option<&'a serde_json::Value>,
+    pub(super) settings: Option<&'a serde_json::Value>,
 }
 
 impl CheckedInstance {
@@ -73,6 +74,7 @@ impl CheckedInstance {
             output: "",
             is_of_node: false,
             definition: None,
+            settings: None,
         });
         self.states.iter().map(complete).chain(maintenance)
     }
@@ -88,7 +90,7 @@ impl Deref for CheckedInstance {
 
 impl Check<'_> {
     pub(super) fn of(state: &CheckState) -> Check<'_> {
-        let CheckState { id, name, kind, notes, status, output, is_of_node, definition } = state;
+        let CheckState { id, name, kind, notes, status, output, is_of_node, definition, settings } = state;
         let id = Cow::Borrowed(&**id);
         let name = Cow::Borrowed(&**name);
         Check {
@@ -100,6 +102,7 @@ impl Check<'_> {
             output,
             is_of_node: *is_of_node,
             definition: definition.as_deref(),
+            settings: settings.as_deref(),
         }
     }
 }

@@ -51,7 +51,7 @@ pub(super) use self::{
     edits::Changed,
     node::{Node, host_name, instance_key, split_id, stored_id},
     record::{
-        DETAILS, Details, Locality, NamedPort, RecordContext, TaggedAddress, Weights, check_address,
+        DETAILS, Details, NamedPort, RecordContext, TaggedAddress, Weights, check_address, read_locality,
         read_record,
     },
 };

@@ -250,7 +250,10 @@ async fn date(agent: Arc<Context>, undated: BTreeSet<OwnInstance>) -> Finding {
             sleep(RETRY_PAUSE).await;
             return Finding::Dates(LateTimes::new());
         }
-        late => late.unwrap_or_default(),
+        late => late.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read since when instances are late, so they are not listed as unconfirmed");
+            Vec::new()
+        }),
     };
     // Those that the cluster does not report are not listed.
     let mut times = LateTimes::from_iter(undated.into_iter().map(|name| (name, Duration::MAX)));

@@ -42,6 +42,9 @@ pub(crate) struct CheckState {
     /// Consul's `Definition` of an external check. It is only stored and listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) definition: Option<Box<serde_json::Value>>,
+    /// The same for its fields outside of `Definition`, such as `Interval`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) settings: Option<Box<serde_json::Value>>,
 }
 
 /// A [`Level`] that can be stored and compared. The worst one is the greatest.

@@ -233,7 +233,8 @@ pub(super) async fn of_instance(
     Ok(ids)
 }
 
-/// Whether the instance's last lease has expired so recently that agents can still list it as unconfirmed.
+/// Whether the instance's last lease has expired so recently that agents can still list it as unconfirmed. They do that only for an
+/// instance that was late before, which takes a grace period.
 pub(super) async fn has_just_expired(client: &Client, name: &InstanceName) -> Result<bool, ClientError> {
     let request =
         ListRequest { holder: name.to_string(), ended: true, ages: true, limit: 1, ..ListRequest::default() };
@@ -241,7 +242,9 @@ pub(super) async fn has_just_expired(client: &Client, name: &InstanceName) -> Re
         Err(error) if error.needs_upgrade() => return Ok(false),
         ended => ended?.leases.pop(),
     };
-    let end = last.filter(|lease| lease.state() == State::Expired).and_then(|lease| lease.end);
+    let end = last
+        .filter(|lease| lease.state() == State::Expired && lease.grace_ms > 0)
+        .and_then(|lease| lease.end);
     Ok(end.is_some_and(|end| Duration::from_millis(end.ago_ms) < CUT_OFF_MAX))
 }
 

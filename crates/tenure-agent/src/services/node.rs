@@ -58,6 +58,8 @@ pub(crate) struct NodeRecord {
     pub(crate) tagged_addresses: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) meta: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) locality: Option<Locality>,
     /// It has no agent, and was written to the catalog.
     #[serde(rename = "external", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_external: bool,
@@ -70,6 +72,14 @@ pub(crate) struct NodeRecord {
     /// It is a problem if its agent stops without leaving. Older agents did not always set this.
     #[serde(rename = "like_consul", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) outlives_agent: bool,
+}
+
+/// Where a node or an instance runs. It is only stored and listed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Locality {
+    pub(crate) region: String,
+    pub(crate) zone: String,
 }
 
 impl Node {

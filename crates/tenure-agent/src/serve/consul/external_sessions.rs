@@ -11,43 +11,14 @@ use crate::{
         consul_store::keys,
         context::Context,
         copies::catalog::{List, Scope},
+        external::{self, Statuses},
         problem::Result,
     },
-    services::{
-        CheckStatus,
-        node::{NodeRecord, record_key},
-    },
+    services::node::NodeRecord,
 };
-
-/// The checks of an external node and of its instances, by their IDs.
-pub(super) type Checks = BTreeMap<String, CheckStatus>;
 
 /// The lease and the checks of each session, by the name of its node in lower case.
 type Sessions<'a> = BTreeMap<&'a str, Vec<(LeaseId, Vec<String>)>>;
-
-/// Asks the cluster, because a copy can lag behind. `None` if there is no such external node. The result may lack checks that are not `wanted`.
-pub(super) async fn read_checks(agent: &Context, node: &str, wanted: &[String]) -> Result<Option<Checks>> {
-    let sessions = Sessions::from([(node, vec![(LeaseId(0), wanted.to_vec())])]);
-    Ok(read_checks_of(agent, &sessions).await?.into_values().next())
-}
-
-async fn read_checks_of(agent: &Context, sessions: &Sessions<'_>) -> Result<BTreeMap<String, Checks>> {
-    let mut records = Vec::new();
-    let mut needs_instances = false;
-    for (node, sessions) in sessions {
-        let stored = agent.client.get(Get::key(record_key(node))).await?.kvs;
-        let Some(record) = stored.first().and_then(NodeRecord::decode).filter(|record| record.is_external)
-        else {
-            continue;
-        };
-        let is_of_node = |id: &String| record.checks.iter().any(|check| *check.id == **id);
-        needs_instances |= !sessions.iter().flat_map(|(_, ids)| ids).all(is_of_node);
-        records.push(record);
-    }
-    // The keys of instances are sorted by service, so those of one node take a read of all.
-    let instances = if needs_instances { agent.services.list_with_checks(None).await? } else { Vec::new() };
-    Ok(checks(records.iter(), &List::of(instances)))
-}
 
 /// Call it after a write to the node, so that its failed sessions have ended before the writer gets a response.
 pub(super) async fn end_after_write(agent: &Context, node: &str) {
@@ -61,9 +32,10 @@ pub(super) async fn end_after_write(agent: &Context, node: &str) {
 }
 
 async fn end_failed(agent: &Context, sessions: Sessions<'_>) -> Result<()> {
-    let stored = read_checks_of(agent, &sessions).await?;
     for (node, sessions) in sessions {
-        for (reason, leases) in failed(&sessions, stored.get(node)) {
+        let wanted = Vec::from_iter(sessions.iter().flat_map(|(_, ids)| ids));
+        let stored = external::read_statuses(agent, node, wanted).await?;
+        for (reason, leases) in failed(&sessions, stored.as_ref()) {
             session_invalidation::end(agent, &leases, &reason).await?;
         }
     }
@@ -81,9 +53,9 @@ fn by_node(stored: &[KeyValue]) -> Sessions<'_> {
 }
 
 /// The checks of each node, by its name in lower case.
-fn checks<'a>(nodes: impl Iterator<Item = &'a NodeRecord>, list: &List) -> BTreeMap<String, Checks> {
+fn checks<'a>(nodes: impl Iterator<Item = &'a NodeRecord>, list: &List) -> BTreeMap<String, Statuses> {
     let own = |node: &NodeRecord| node.checks.iter().map(|one| (one.id.to_string(), one.status)).collect();
-    let mut all: BTreeMap<_, Checks> = nodes.map(|node| (node.name.to_lowercase(), own(node))).collect();
+    let mut all: BTreeMap<_, Statuses> = nodes.map(|node| (node.name.to_lowercase(), own(node))).collect();
     for instance in list.checked_instances() {
         if let Some(checks) = all.get_mut(&view::node(instance).to_lowercase()) {
             for check in instance.checks() {
@@ -141,7 +113,7 @@ async fn watch_as_first(agent: &Context) -> Result<Infallible> {
 }
 
 /// The leases of the sessions that must end, by the reason.
-fn failed(sessions: &[(LeaseId, Vec<String>)], checks: Option<&Checks>) -> BTreeMap<String, Vec<LeaseId>> {
+fn failed(sessions: &[(LeaseId, Vec<String>)], checks: Option<&Statuses>) -> BTreeMap<String, Vec<LeaseId>> {
     let mut failed = BTreeMap::<_, Vec<_>>::new();
     for (lease, ids) in sessions {
         let reason = match checks {

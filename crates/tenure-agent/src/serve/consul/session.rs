@@ -5,7 +5,6 @@ use std::{ops::RangeInclusive, time::Duration};
 use serde_json::{Value, json};
 
 use super::{
-    external_sessions,
     kv::with_revision,
     query::{Read, check_parameters, check_tenancy, retryable},
     view,
@@ -14,6 +13,7 @@ use crate::{
     serve::{
         consul_store::{Behavior, Listed, ServiceCheck, Session, SessionId, Terms, keys},
         context::Context,
+        external,
         fields::Fields,
         http::call::{Call, Response, json},
         instance::CheckedInstance,
@@ -53,7 +53,7 @@ pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
         }
         (!ids.is_empty()).then(|| (keys::checked_sessions(&terms.node), ids))
     } else {
-        let checks = external_sessions::read_checks(agent, &terms.node, &ids).await.map_err(retryable)?;
+        let checks = external::read_statuses(agent, &terms.node, &ids).await.map_err(retryable)?;
         let checks = checks.ok_or_else(no_node)?;
         ids.iter().try_for_each(|id| require_healthy(id, checks.get(id).copied()))?;
         Some((keys::external_sessions(&terms.node), ids))

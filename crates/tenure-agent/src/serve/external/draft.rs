@@ -29,7 +29,7 @@ use crate::{
         problem::{Problem, Result},
     },
     services::{
-        CheckState, check_name,
+        CheckState, CheckStatus, check_name,
         external::{ExternalInstance, InstanceKeys},
         node::{self, NodeRecord},
     },
@@ -42,6 +42,9 @@ const VERSION: &str = "version";
 
 /// Four levels of such groups stay within [`OPERATIONS_MAX`].
 const GROUP_LEN_MAX: usize = 30;
+
+/// The checks of an external node and of its instances, by their IDs.
+pub(in crate::serve) type Statuses = BTreeMap<String, CheckStatus>;
 
 /// Who has the name of a node. The strongest claim is the greatest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -215,13 +218,28 @@ impl Draft {
         if self.node.as_mut().and_then(|node| remove(&mut node.checks)).is_some() {
             return Ok(Some(self.node_revision));
         }
-        for entry in self.get(Get::key(index_key(&self.name, CHECKS, id))).await? {
-            self.slot(&String::from_utf8_lossy(&entry.value)).await?;
-        }
+        self.load_instance_of_check(id).await?;
         Ok(self.slots.values_mut().find_map(|slot| {
             remove(&mut slot.new.as_mut()?.checks)?;
             Some(slot.old.as_ref()?.1.mod_revision)
         }))
+    }
+
+    /// The statuses of the node's own checks, and of the checks of those instances that have a `wanted` one. `None` unless it is external.
+    pub(super) async fn into_statuses(mut self, wanted: BTreeSet<&str>) -> Result<Option<Statuses>> {
+        let Some(node) = self.node.take().filter(|node| node.is_external) else { return Ok(None) };
+        for id in wanted.into_iter().filter(|id| !node.checks.iter().any(|check| *check.id == **id)) {
+            self.load_instance_of_check(id).await?;
+        }
+        let of_instances = self.slots.into_values().filter_map(|slot| slot.new).flat_map(|one| one.checks);
+        Ok(Some(of_instances.chain(node.checks).map(|check| (check.id.into(), check.status)).collect()))
+    }
+
+    async fn load_instance_of_check(&mut self, id: &str) -> Result<()> {
+        for entry in self.get(Get::key(index_key(&self.name, CHECKS, id))).await? {
+            self.slot(&String::from_utf8_lossy(&entry.value)).await?;
+        }
+        Ok(())
     }
 
     /// `None` if another write came first. The transaction includes `extra`.

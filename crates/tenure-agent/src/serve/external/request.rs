@@ -9,7 +9,10 @@ use serde_json::{Map, Value, json};
 use crate::{
     serve::{
         fields::{Fields, is_empty},
-        local::{CHECK_ID_BYTES_MAX, CHECKS_MAX, RecordContext, check_address, connect, names, read_record},
+        local::{
+            CHECK_ID_BYTES_MAX, CHECKS_MAX, RecordContext, check_address, connect, names, read_locality,
+            read_record,
+        },
         problem::Result,
     },
     services::{CheckState, Level, Outcome, check_name, external::ExternalInstance, node::NodeRecord},
@@ -62,6 +65,7 @@ impl Registration {
             address: fields.or_default("Address")?,
             tagged_addresses: fields.or_default("TaggedAddresses")?,
             meta: fields.or_default("NodeMeta")?,
+            locality: read_locality(&mut fields)?,
             is_external: true,
             ..NodeRecord::default()
         };
@@ -83,9 +87,6 @@ impl Registration {
         let mut checks = Vec::new();
         for (name, value) in given {
             checks.push(WrittenCheck::read(fields.inner(&name, value)?, Some(&node.name))?);
-        }
-        if fields.is_set("Locality") {
-            return Err(fields.invalid("Locality", "is not supported for a node; use NodeMeta"));
         }
         finish_request(fields, datacenter)?;
         Ok(Registration { node, skips_node_update, instance, checks })
@@ -127,14 +128,10 @@ impl WrittenCheck {
             kind: fields.text("Type")?.or(target.map(str::to_ascii_lowercase)).unwrap_or_default().into(),
             notes: fields.or_default("Notes")?,
             is_of_node: service_id.is_none(),
+            settings: settings(&mut fields)?,
             definition: (!definition.is_empty()).then(|| Box::new(definition.into())),
             ..CheckState::default()
         };
-        if let Some(name) =
-            ["Interval", "Timeout", "ExposedPort"].into_iter().find(|name| fields.is_set(name))
-        {
-            return Err(fields.invalid(name, "is not supported; describe the check in Definition"));
-        }
         finish(fields, &["ServiceName", "ServiceTags"])?;
         Ok(WrittenCheck { node, service_id, state: state.with(outcome) })
     }
@@ -237,6 +234,17 @@ fn definition(mut fields: Fields) -> Result<Map<String, Value>> {
     all.retain(|_, value| !is_empty(value));
     fields.finish()?;
     Ok(all)
+}
+
+/// The fields that Consul sets for the checks of its agents. Programs send them back with a check that they have read.
+fn settings(fields: &mut Fields) -> Result<Option<Box<Value>>> {
+    let mut all = Map::new();
+    for name in ["Interval", "Timeout"] {
+        all.insert(name.to_owned(), fields.text(name)?.into());
+    }
+    all.insert("ExposedPort".to_owned(), fields.optional::<u16>("ExposedPort")?.into());
+    all.retain(|_, value| !is_empty(value));
+    Ok((!all.is_empty()).then(|| Box::new(all.into())))
 }
 
 /// Reads a text or a number of nanoseconds, and returns seconds. Go's client cannot read a list of checks that has a duration such as `1d`.

@@ -38,8 +38,11 @@ const RAISED_INTERVAL: Duration = Duration::from_secs(1);
 
 const KINDS: &str = "needs exactly one of HTTP, TCP, GRPC and TTL";
 
-/// Every agent keeps these in memory. Longer ones are refused. The texts of checks that an earlier version has stored are cut.
+/// Every agent keeps the IDs in memory.
 pub(in crate::serve) const ID_BYTES_MAX: usize = 1024;
+
+/// The same holds for these texts. Requests with longer ones are refused, and those that an earlier version has stored are cut. Files are
+/// trusted.
 const NAME_CHARS_MAX: usize = 256;
 const NOTES_CHARS_MAX: usize = 1024;
 
@@ -105,11 +108,15 @@ impl Defined {
     /// How it is listed, apart from its result. `default_id` is left out. It is `None` for the node, whose checks have no defaults.
     pub(super) fn label(&self, default_id: Option<&str>) -> CheckState {
         let name = if self.name.is_empty() && default_id.is_none() { &self.id } else { &self.name };
+        let fit = |text: &str, chars_max: usize| match self.origin {
+            Origin::Http => format!("{text:.chars_max$}").into(),
+            Origin::File => text.into(),
+        };
         CheckState {
             id: if Some(&*self.id) == default_id { "" } else { &self.id }.into(),
-            name: format!("{name:.NAME_CHARS_MAX$}").into(),
+            name: fit(name, NAME_CHARS_MAX),
             kind: self.spec.action.kind().into(),
-            notes: format!("{:.NOTES_CHARS_MAX$}", self.notes).into(),
+            notes: fit(&self.notes, NOTES_CHARS_MAX),
             is_of_node: default_id.is_none(),
             ..CheckState::default()
         }
@@ -152,7 +159,9 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
             notes = description(&mut fields, "Notes");
             refusal = [("Name", &title, NAME_CHARS_MAX), ("Notes", &notes, NOTES_CHARS_MAX)]
                 .into_iter()
-                .find(|(_, text, chars_max)| text.chars().count() > *chars_max)
+                .find(|(_, text, chars_max)| {
+                    owner.origin == Origin::Http && text.chars().count() > *chars_max
+                })
                 .map(|(name, _, max)| {
                     fields.invalid(name, format!("must not be longer than {max} characters"))
                 });

@@ -150,6 +150,7 @@ impl Definition {
             output: Box::default(),
             is_of_node: true,
             definition: None,
+            settings: None,
         });
         self.checks
             .iter()

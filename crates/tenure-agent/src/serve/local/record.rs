@@ -10,7 +10,7 @@ use crate::{
         fields::{Fields, is_empty},
         problem::Result,
     },
-    services::{Health, Record},
+    services::{Health, Record, node::Locality},
 };
 
 /// The entry of an instance's metadata that contains its [`Details`]. Consul reserves this prefix too.
@@ -47,14 +47,6 @@ pub(in crate::serve) struct Details {
     pub(in crate::serve) ports: Vec<NamedPort>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::serve) locality: Option<Locality>,
-}
-
-/// It is only stored and listed.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(in crate::serve) struct Locality {
-    region: String,
-    zone: String,
 }
 
 /// One of several ports of an instance. Its record has the default one.
@@ -106,7 +98,7 @@ pub(in crate::serve) fn read_record(fields: &mut Fields, context: RecordContext)
         enables_tag_override: fields.is_set("EnableTagOverride"),
         socket_path: fields.text("SocketPath")?,
         ports: ports(fields)?,
-        locality: locality(fields)?,
+        locality: read_locality(fields)?,
         ..addresses_and_weights(fields, context.is_from_file)?
     };
     let encoded = serde_json::to_string(&details).expect("all keys are texts");
@@ -143,7 +135,7 @@ fn ip(address: &str) -> Option<IpAddr> {
     address.trim_matches(['[', ']']).parse().ok()
 }
 
-fn locality(fields: &mut Fields) -> Result<Option<Locality>> {
+pub(in crate::serve) fn read_locality(fields: &mut Fields) -> Result<Option<Locality>> {
     let Some(value) = fields.take("Locality").filter(|value| !is_empty(value)) else { return Ok(None) };
     let mut inner = fields.inner("Locality", value)?;
     let locality = Locality { region: inner.or_default("Region")?, zone: inner.or_default("Zone")? };

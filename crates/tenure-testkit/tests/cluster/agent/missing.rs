@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom;
 use serde_json::{Value, json};
-use tenure_agent::services::{Registration, Service, Services};
+use tenure_agent::services::{Registration, Service, Services, State};
 use tenure_client::{Get, LeaseId};
 use tenure_testkit::{TestAgent, TestCluster, simulate};
 use tokio::task::JoinHandle;
@@ -88,6 +88,32 @@ fn instances_that_lose_the_cluster_together_stay_listed_while_they_accept_connec
         assert_eq!(ids(&agent, PASSING).await, ["a", "b"], "the first query after a pause waits for probes");
         sleep(MINUTE).await;
         assert!(ids(&agent, "web").await.is_empty());
+    });
+}
+
+#[test]
+fn after_a_repair_the_last_instance_has_a_few_seconds_to_return() {
+    simulate(async || {
+        let (cluster, agent, _servers) = start(&["a", "b", "c"]).await;
+        ["a", "b", "c"].into_iter().for_each(|host| cluster.partition(host));
+        sleep(12 * SECOND).await;
+        assert_eq!(ids(&agent, PASSING).await.len(), 3);
+        ["a", "b"].into_iter().for_each(|host| cluster.heal(host));
+        let services = Services::new(cluster.admin());
+        while services
+            .list(Some("web"))
+            .await
+            .unwrap()
+            .iter()
+            .filter(|one| one.state == State::Healthy)
+            .count()
+            < 2
+        {
+            sleep(SECOND / 10).await;
+        }
+        assert_eq!(fewest_during(&agent, 3 * SECOND).await, 3);
+        sleep(3 * SECOND).await;
+        assert_eq!(ids(&agent, PASSING).await, ["a", "b"]);
     });
 }
 

@@ -224,18 +224,22 @@ fn a_name_or_notes_that_would_be_cut_are_refused() {
 }
 
 #[test]
-fn fields_that_the_catalog_would_drop_are_refused() {
+fn the_catalog_keeps_the_fields_that_consul_lists_for_its_own_nodes() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let agent = cluster.agent("a").await;
-        for (field, value, refused_field) in [
-            ("Locality", json!({"Region": "eu"}), "Locality"),
-            ("Check", json!({"Name": "c", "Interval": "1s"}), "Interval"),
-        ] {
-            let node = json!({"Node": "x", "Address": "10.0.0.1", field: value});
-            let refused = agent.put("/v1/catalog/register", node).await;
-            let text = String::from_utf8_lossy(&refused.body);
-            assert!(text.contains(&format!("{refused_field}: is not supported")), "{text}");
+        let locality = json!({"Region": "eu", "Zone": "eu-1"});
+        let check = |id, service_id| json!({"Name": id, "ServiceID": service_id, "Interval": "1s", "Timeout": "2s", "ExposedPort": 21500});
+        let (service, checks) = (json!({"Service": "db"}), [check("of-node", ""), check("of-db", "db")]);
+        let node = json!({"Node": "x", "Address": "10.0.0.1", "Locality": locality, "Service": service, "Checks": checks});
+        agent.put("/v1/catalog/register", node).await.ok();
+        let listed = &agent.get("/v1/health/service/db").await.json()[0];
+        assert_eq!(listed["Node"]["Locality"], locality);
+        for check in [&listed["Checks"][0], &listed["Checks"][1]] {
+            assert_eq!(
+                json!([check["Interval"], check["Timeout"], check["ExposedPort"]]),
+                json!(["1s", "2s", 21500])
+            );
         }
     });
 }

@@ -57,6 +57,17 @@ fn exit_code_1_of_a_node_check_keeps_instances_and_sessions_and_one_timeout_is_c
 }
 
 #[test]
+fn a_long_name_and_long_notes_in_a_file_come_back_whole() {
+    let server = Server::start();
+    let (name, notes) = ("n".repeat(300), "ü".repeat(5000));
+    let check = json!({"name": name, "notes": notes, "ttl": "1h", "status": "passing"});
+    let agent = start(&server, &json!({"service": {"name": "web", "check": check}}), &[]);
+    wait_for_ids(&agent, "web?passing", &["web"]);
+    let listed = &agent.get("/v1/health/checks/web").json()[0];
+    assert_eq!([&listed["Name"], &listed["Notes"]], [&json!(name), &json!(notes)]);
+}
+
+#[test]
 fn failures_before_warning_needs_no_flag() {
     for is_of_node in [true, false] {
         let server = Server::start();

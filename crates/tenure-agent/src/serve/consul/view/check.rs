@@ -31,6 +31,8 @@ pub(in crate::serve::consul) struct Check<'a> {
     kind: &'a str,
     definition: &'a Value,
     #[serde(flatten)]
+    settings: Option<&'a Value>,
+    #[serde(flatten)]
     indexes: Option<Indexes>,
 }
 
@@ -91,6 +93,7 @@ impl View {
             service_tags: &[],
             kind: check.kind,
             definition: check.definition.unwrap_or(&NO_DEFINITION),
+            settings: check.settings,
             indexes: self.indexes(revisions),
         }
     }
@@ -111,6 +114,7 @@ impl View {
             output,
             is_of_node: true,
             definition: None,
+            settings: None,
         };
         self.node_check(node, check, revisions)
     }

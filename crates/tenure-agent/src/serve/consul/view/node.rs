@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{Indexes, View, address_tags};
 use crate::{
     serve::{instance::CheckedInstance, member::Member},
-    services::Revisions,
+    services::{Revisions, node::Locality},
 };
 
 #[derive(Serialize)]
@@ -22,6 +22,8 @@ pub(in crate::serve::consul) struct Node<'a> {
     tagged_addresses: Option<BTreeMap<&'a str, &'a str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) meta: Option<BTreeMap<&'a str, &'a str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    locality: Option<&'a Locality>,
     #[serde(flatten)]
     pub(super) indexes: Option<Indexes>,
 }
@@ -45,6 +47,7 @@ impl<'a> Node<'a> {
             datacenter: &view.datacenter,
             tagged_addresses: (!tagged_addresses.is_empty()).then_some(tagged_addresses),
             meta: Some(Node::meta(view, member)),
+            locality: member.and_then(|member| member.record.locality.as_ref()),
             indexes: view.indexes(revisions),
         }
     }

@@ -8,9 +8,9 @@ use super::{Indexes, Node, View, address_tags, is_external};
 use crate::{
     serve::{
         instance::{CheckedInstance, WEIGHTS, details},
-        local::{DETAILS, Locality, NamedPort, TaggedAddress, Weights, split_id},
+        local::{DETAILS, NamedPort, TaggedAddress, Weights, split_id},
     },
-    services::Instance,
+    services::{Instance, node::Locality},
 };
 
 #[derive(Serialize)]

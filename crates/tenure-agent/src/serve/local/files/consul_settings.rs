@@ -135,4 +135,12 @@ mod tests {
             assert_eq!(taken(json, true).unwrap().len(), 1);
         }
     }
+
+    #[test]
+    fn repeated_blocks_about_acls_count_together() {
+        let json = r#"{"acl": [{"enabled": true}, {"default_policy": "deny"}]}"#;
+        let acl = Acl::of(&Fields::new(serde_json::from_str(json).unwrap()));
+        assert_eq!(acl.is_enabled, Some(true));
+        assert!(acl.denial.unwrap().message.starts_with("field acl.default_policy: restricts"));
+    }
 }
