@@ -1,6 +1,7 @@
 """nginx and HAProxy as gRPC proxies. They choose a member for each call, so one connection leads to several members."""
 
 import socket
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -50,6 +51,11 @@ def haproxy(processes: Processes, targets: Sequence[str]) -> str:
     """
     file.write_text(settings + "".join(f"server n{n} {target} proto h2\n" for n, target in enumerate(targets)))
     return _address(processes.start("haproxy", "haproxy", "-db", "-f", file), port)
+
+
+def relay(processes: Processes, port: int, target: str) -> None:
+    """Forwards a port to one of a balancer's targets from now on."""
+    _address(processes.start("relay", sys.executable, Path(__file__).with_name("relay.py"), str(port), target), port)
 
 
 def _address(process: Process, port: int) -> str:

@@ -3,7 +3,9 @@
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 
+from balancers import relay
 from interceptor import Interceptor
+from ports import free_port
 from processes import Processes
 from proxy import Proxy
 from recipes import eventually
@@ -47,14 +49,15 @@ def silent_member_behind(
 ) -> Fault:
     """All open streams go silent. So does every third new call, unless the balancers notice the failure."""
     victim = servers.pick("follower")
-    to_victim, to_others = Proxy([victim.address]), Proxy(member.address for member in servers.others(victim))
+    to_victim = Proxy([victim.address])
     cleanup.callback(to_victim.close)
-    cleanup.callback(to_others.close)
-    # This leads all streams to the victim.
-    to_others.refuse()
+    # Nothing listens on these yet, which leads all streams to the victim.
+    to_others = {free_port(): member.address for member in servers.others(victim)}
+    targets = [*to_victim.addresses, *(f"127.0.0.1:{port}" for port in to_others)]
     # Each client has its own balancers, so that other clients do not decide which of its calls are lost.
-    yield lambda: [start(servers.processes, to_victim.addresses + to_others.addresses) for start in balancers]
-    to_others.listen()
+    yield lambda: [start(servers.processes, targets) for start in balancers]
+    for port, address in to_others.items():
+        relay(servers.processes, port, address)
     if is_noticed:
         to_victim.refuse()
     cleanup.enter_context(servers.failure("hangs", victim))
