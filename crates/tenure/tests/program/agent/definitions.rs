@@ -45,9 +45,8 @@ fn the_files_of_consul_load() {
     wait_for_ids(&agent, "mail", &["mail"]);
     assert!(agent.process.stderr.wait_for("data_dir, encrypt").contains("have no effect"));
     assert_eq!(agent.process.stderr.find("s3cret"), None);
-    let long = format!(r#"service {{ name = "mail" check {{ name = "{}" ttl = "1h" }} }}"#, "n".repeat(257));
-    consul(&long);
-    assert!(!agent.process.stderr.wait_for("must not be longer").contains("has no effect"));
+    consul(r#"service { name = "mail" check { ttl = "soon" } }"#);
+    assert!(!agent.process.stderr.wait_for("Check.TTL: use a duration").contains("has no effect"));
     consul(r#"servce { name = "mail" }"#);
     agent.process.stderr.wait_for("field servce: is unknown; did you mean service?");
     if !is_secured() {
