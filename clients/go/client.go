@@ -45,7 +45,6 @@ type Client struct {
 	// closeEtcd is nil if the program has passed its own client.
 	closeEtcd    func() error
 	closeTimeout time.Duration
-	defersLogin  bool
 	multiplexes  bool
 	// waitsBriefly is false if the program has unary interceptors. They would see each wait for a lock as a slow call, and a limit on
 	// concurrent calls would then block the holder's Unlock.
@@ -121,7 +120,7 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 
 // newClient returns a client that has only its settings.
 func newClient(options []Option) (*Client, error) {
-	c := &Client{timeout: 5 * time.Second, closeTimeout: 10 * time.Second, leases: map[LeaseID]*Lease{}, log: noLogger}
+	c := &Client{timeout: 5 * time.Second, closeTimeout: 10 * time.Second, leases: map[LeaseID]*Lease{}, log: slog.New(defaultHandler{})}
 	c.multiplexes = multiplexesByDefault()
 	for _, option := range options {
 		option(c)
@@ -133,9 +132,8 @@ func newClient(options []Option) (*Client, error) {
 		return nil, invalid("the close timeout must not be negative, but is %v", c.closeTimeout)
 	case c.log == nil:
 		return nil, invalid("the logger must not be nil")
-	case c.log != noLogger:
-		c.log = recovering(c.log)
 	}
+	c.log = recovering(c.log)
 	return c, nil
 }
 
@@ -159,8 +157,9 @@ func (c *Client) start(etcd *clientv3.Client) error {
 	return nil
 }
 
-// Connect is like [New], but creates the client of etcd. With a password, it logs in, and waits for up to DialTimeout (default: 5 s). To
-// start during an outage, add [WithDeferredLogin].
+// Connect is like [New], but creates the client of etcd. With a password, it logs in, and waits for up to DialTimeout (default: 5 s). It
+// fails if the password is refused. If the login gets no answer, the first request that reaches the cluster repeats it. So a program can
+// start during an outage, from the file of [Client.FollowConfig].
 //
 // If the configuration has no endpoints, it uses those in TENURE_ENDPOINTS, which are separated by commas. etcd's client logs nothing
 // unless the configuration has a logger.
@@ -204,7 +203,7 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	windows := []grpc.DialOption{grpc.WithStaticStreamWindowSize(4 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
 	config.DialOptions = slices.Concat(windows, []grpc.DialOption{grpc.WithUserAgent(userAgent())}, config.DialOptions)
 	etcd, err := newEtcd(config)
-	if c.defersLogin && isUnanswered(err) && (config.Context == nil || !hasEnded(config.Context)) {
+	if isUnanswered(err) && (config.Context == nil || !hasEnded(config.Context)) {
 		c.log.Warn("the login got no answer; the next request will log in", "error", err)
 		c.startedInOutage = true
 		etcd, err = newEtcdWithoutLogin(config)

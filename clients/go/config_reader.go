@@ -46,7 +46,6 @@ type ConfigReader struct {
 // FollowConfig reads a set like [Client.ReadConfig], and keeps it up to date until [ConfigReader.Close]. The context limits only this call.
 //
 // Unless file is empty, each version is saved there. If the cluster does not answer or refuses the read, the reader starts with this file.
-// A client with a password also needs [WithDeferredLogin] to start during an outage.
 func (c *Client) FollowConfig(ctx context.Context, set, file string) (*ConfigReader, error) {
 	if err := checkSetName(set); err != nil {
 		return nil, err

@@ -109,7 +109,9 @@ func TestAnUnreachableCluster(t *testing.T) {
 	ok(t, client.Close())
 	fails(t, errOf(client.NewSession(t.Context())), tenure.ErrClosed)
 	config.Username, config.Password = "user", "secret"
-	fails(t, errOf(tenure.Connect(config)), tenure.ErrUnavailable)
+	client = must(tenure.Connect(config, tenure.WithRequestTimeout(200*time.Millisecond)))(t)
+	fails(t, errOf(client.NewSession(t.Context())), tenure.ErrUnavailable)
+	ok(t, client.Close())
 }
 
 func TestWrongArguments(t *testing.T) {

@@ -7,24 +7,35 @@ import (
 	"log/slog"
 )
 
-// noLogger is the default of [WithLogger].
-var noLogger = slog.New(slog.DiscardHandler)
-
-// WithLogger logs failed renewals, risks, losses, failovers and replaced connections. Secrets, tokens and values are never logged.
-//
-// By default, the client logs only mistakes in the program, such as web sessions without a namespace. They go to [slog.Default].
+// WithLogger replaces [slog.Default] as the client's logger. The client logs failed renewals, risks, losses, failovers, replaced connections
+// and mistakes in the program. Secrets, tokens and values are never logged.
 func WithLogger(logger *slog.Logger) Option {
 	return func(c *Client) { c.log = logger }
 }
 
-// warnOnce reports a mistake in the program, even if the client has no logger. The message must not depend on data, because it is kept.
+// defaultHandler follows [slog.SetDefault], which a program may call after it has created its client.
+type defaultHandler struct{}
+
+func (defaultHandler) Enabled(ctx context.Context, level slog.Level) bool {
+	return slog.Default().Enabled(ctx, level)
+}
+
+func (defaultHandler) Handle(ctx context.Context, record slog.Record) error {
+	record.Message = "tenure: " + record.Message
+	return slog.Default().Handler().Handle(ctx, record)
+}
+
+func (defaultHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return slog.Default().Handler().WithAttrs(attrs)
+}
+
+func (defaultHandler) WithGroup(name string) slog.Handler {
+	return slog.Default().Handler().WithGroup(name)
+}
+
+// warnOnce reports a mistake in the program. The message must not depend on data, because it is kept.
 func (c *Client) warnOnce(message string) {
-	if _, isRepeat := c.warnings.LoadOrStore(message, true); isRepeat {
-		return
-	}
-	if c.log == noLogger {
-		recovering(slog.Default()).Warn("tenure: " + message)
-	} else {
+	if _, isRepeat := c.warnings.LoadOrStore(message, true); !isRepeat {
 		c.log.Warn(message)
 	}
 }

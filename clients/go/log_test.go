@@ -1,4 +1,4 @@
-// Tests of the warnings about mistakes in a program.
+// Tests of the default logger, and of the warnings about mistakes in a program.
 
 package tenure_test
 
@@ -26,12 +26,34 @@ func (l lines) expect(t testing.TB, parts ...string) {
 	}
 }
 
+// onlyMistakes drops the lines about the network, which a slow machine can cause at any time.
+type onlyMistakes struct{ lines }
+
+func (m onlyMistakes) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "web session") {
+		return m.lines.Write(line)
+	}
+	return len(line), nil
+}
+
+func TestALossIsLoggedWithoutAnySetUp(t *testing.T) {
+	// Without *testing.T, the test does not run in parallel with others, which use the default logger too.
+	c, client, ctx := start(struct{ testing.TB }{t}, 1)
+	standard := make(lines, 100)
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(standard)
+
+	must(must(client.NewSession(ctx, tenure.WithTTL(time.Hour)))(t).Lock(ctx, "a"))(t)
+	must(client.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
+	c.until("the warning", func() bool { return len(standard) > 0 && strings.Contains(<-standard, "WARN tenure: a lock is lost") })
+}
+
 func TestMistakesAreLoggedOnce(t *testing.T) {
 	// Without *testing.T, the test does not run in parallel with others, which use the default logger too.
 	c, client, ctx := start(struct{ testing.TB }{t}, 1)
 	standard, own := make(lines, 100), make(lines, 100)
 	defer log.SetOutput(log.Writer())
-	log.SetOutput(standard)
+	log.SetOutput(onlyMistakes{standard})
 
 	store := must(client.NewWebSessionsIn("shop"))(t)
 	c.connect(clientv3.Config{}, tenure.WithLogger(slog.New(slog.NewTextHandler(own, nil)))).NewWebSessions()

@@ -20,11 +20,8 @@ import (
 // tokenAgeMax is how long new streams use a token. By default, a token expires when it was not used for five minutes.
 const tokenAgeMax = 30 * time.Second
 
-// WithDeferredLogin lets [Connect] succeed if its login gets no answer. The client then logs in with the first request that reaches the
-// cluster. So a program with a password can start from the file of [Client.FollowConfig]. Connect still fails if the password is refused.
-func WithDeferredLogin() Option {
-	return func(c *Client) { c.defersLogin = true }
-}
+// WithDeferredLogin has no effect: [Connect] always defers a login that gets no answer.
+func WithDeferredLogin() Option { return func(*Client) {} }
 
 // newEtcdWithoutLogin answers the login of clientv3.New locally. The cluster refuses that token like an expired one, and the client then
 // logs in. Without any token, requests could run as the user of the client's certificate.

@@ -98,7 +98,7 @@ func TestAProgramWithAPasswordStartsFromItsSavedConfiguration(t *testing.T) {
 	config := c.limitedUser(admin, "/config")
 	connect := func(endpoint, password string, timeout time.Duration) (*tenure.Client, error) {
 		config.Endpoints, config.Password, config.DialTimeout, config.Context = []string{endpoint}, password, timeout, ctx
-		return tenure.Connect(config, tenure.WithDeferredLogin(), tenure.WithRequestTimeout(testTimeout))
+		return tenure.Connect(config, tenure.WithRequestTimeout(testTimeout))
 	}
 	fails(t, errOf(connect(c.endpoints[0], "wrong", testTimeout)), tenure.ErrPermission)
 

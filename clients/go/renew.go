@@ -209,7 +209,8 @@ func (k *renewer) renew(leases []*Lease, t renewalParams, lastRemaining time.Dur
 	answer, err := c.renew(ctx, t, ids, lastRemaining, timeout, delay)
 	isCancelled := err != nil && ctx.Err() != nil
 	if err != nil && !isCancelled {
-		c.log.Warn("a renewal failed", "lease_count", len(leases), "error", err)
+		// A logger that blocks must not delay the next attempt.
+		defer c.log.Warn("a renewal failed", "lease_count", len(leases), "error", err)
 	}
 	exceptions, refused, at := map[int64]*tenurepb.Lease{}, map[int64]bool{}, now()
 	for _, exception := range answer.GetExceptions() {

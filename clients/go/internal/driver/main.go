@@ -127,7 +127,7 @@ func configure() (clientv3.Config, []tenure.Option) {
 	flag.StringVar(&files.Cert, "cert", "", "the client's certificate")
 	flag.StringVar(&files.Key, "key", "", "the key of that certificate")
 	user, password := flag.String("user", "", "log in as this user"), flag.String("password", "", "password of the user")
-	options := []tenure.Option{tenure.WithDeferredLogin()}
+	var options []tenure.Option
 	flag.Func("close-timeout-ms", "how long closing waits for leaders", func(text string) error {
 		ms, err := strconv.ParseInt(text, 10, 64)
 		options = append(options, tenure.WithCloseTimeout(millis(ms)))
