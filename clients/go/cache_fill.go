@@ -27,8 +27,9 @@ func isFillMark(kv *mvccpb.KeyValue) bool { return kv != nil && string(kv.Value)
 // GetOrFill returns the value of a key. If the key does not exist, one caller in the whole cluster runs fill, and stores the result for the
 // time ttl. The others wait for it.
 //
-// If the key is written or deleted while fill runs, its result may be out of date. It is discarded, and the new value counts, or fill runs
-// again. If fill fails, its caller gets the error, and another one fills the key. The same happens if the caller crashes or gives up.
+// If the key is written or deleted while fill runs, its result may be out of date. It is not stored. Its caller gets the new
+// value, or the result if there is none. If fill fails, its caller gets the error, and another one fills the key. The same happens
+// if the caller crashes or gives up.
 func (c *Cache) GetOrFill(ctx context.Context, key string, ttl time.Duration, fill func(context.Context) ([]byte, error)) ([]byte, error) {
 	if ttl < ttlMin {
 		return nil, invalid("the TTL must be at least %v, not %v", ttlMin, ttl)
@@ -59,7 +60,7 @@ func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, 
 		case err != nil:
 			return nil, err
 		case kv == nil:
-			if value, isStored, err := c.fill(ctx, key, ttl, fill); isStored || err != nil {
+			if value, hasRun, err := c.fill(ctx, key, ttl, fill); hasRun || err != nil {
 				return value, err
 			}
 		case !isFillMark(kv):
@@ -77,8 +78,8 @@ func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, 
 	}
 }
 
-// fill stores nothing if another caller fills the key, or has changed it.
-func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fillFunc) (value []byte, isStored bool, err error) {
+// fill does not run the function if another caller fills the key.
+func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fillFunc) (value []byte, hasRun bool, err error) {
 	client := c.client
 	filler, err := client.Grant(ctx, Spec{TTL: fillerTTL, Holder: "cache", Forget: true})
 	if err != nil {
@@ -110,5 +111,12 @@ func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fi
 		_ = client.Revoke(ctx, "", lease)
 	}
 	// Later reads must see the result, or what has prevented it.
-	return value, stored.Succeeded, c.refresh(ctx)
+	if err := c.refresh(ctx); err != nil || stored.Succeeded {
+		return value, true, err
+	}
+	newer, err := c.Get(ctx, key)
+	if newer != nil {
+		value = newer.Value
+	}
+	return value, true, err
 }

@@ -190,14 +190,9 @@ func TestAFillThatFailsOrIsOutdatedStoresNothing(t *testing.T) {
 		get(func() (string, error) { panic(broken) })
 	}()
 	c.untilKeys(client, "p/", 0)
-	calls := 0
-	value := must(get(func() (string, error) {
-		if calls++; calls == 1 {
-			c.run("del", "p/k")
-		}
-		return strconv.Itoa(calls), nil
-	}))(t)
-	equal(t, string(value), "2")
+	equal(t, string(must(get(func() (string, error) { c.run("del", "p/k"); return "own", nil }))(t)), "own")
+	c.untilKeys(client, "p/", 0)
+	equal(t, string(must(get(func() (string, error) { c.run("put", "p/k", "newer"); return "own", nil }))(t)), "newer")
 }
 
 func TestACacheNoticesDataThatIsReplacedBeforeItsFirstWatch(t *testing.T) {

@@ -33,8 +33,9 @@ impl Cache {
     /// The value of a key. If the key does not exist, one caller in the whole cluster runs `fill` and stores the result for the time `ttl`. The
     /// others wait for it.
     ///
-    /// If the key is written or deleted while `fill` runs, its result may be out of date. It is discarded, and the new value counts, or `fill` runs
-    /// again. If `fill` fails, its caller gets the error, and another one fills the key. The same happens if the caller crashes or gives up.
+    /// If the key is written or deleted while `fill` runs, its result may be out of date. It is not stored. Its caller gets the new
+    /// value, or the result if there is none. If `fill` fails, its caller gets the error, and another one fills the key. The same happens
+    /// if the caller crashes or gives up.
     ///
     /// ```no_run
     /// # async fn top_ten() -> Result<String, tenure_client::ClientError> { Ok(String::new()) }
@@ -82,7 +83,7 @@ impl Cache {
         }
     }
 
-    /// Returns `None` if someone else fills the key, or has changed it.
+    /// Returns `None` if someone else fills the key.
     async fn fill<V, E, F>(
         &self,
         key: &Bytes,
@@ -113,7 +114,8 @@ impl Cache {
             Some(revision) => Ok(Some(Answer { value, revision, age: Duration::ZERO })),
             None => {
                 client.revoke(lease).await?;
-                Ok(None)
+                let Answer { value: newer, revision, age } = self.get(key).await?;
+                Ok(Some(Answer { value: newer.map_or(value, |kv| kv.value), revision, age }))
             }
         }
     }

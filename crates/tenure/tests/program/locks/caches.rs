@@ -136,20 +136,14 @@ fn a_result_is_discarded_if_the_key_changes_while_it_is_computed() {
     block_on(async {
         let client = server.client();
         let cache = client.cache("a/").open().await.expect("opened");
-        let calls = AtomicUsize::new(0);
         let filled = cache.get_or_fill("a/1", LONG, || async {
-            // The first result is out of date: someone has deleted the key since.
-            let number = calls.fetch_add(1, Ordering::Relaxed);
-            if number == 0 {
-                assert_eq!(text(&cache, "a/1").await, None, "others do not see the mark");
-                client.delete(Delete::key("a/1")).await?;
-            }
-            Ok::<_, ClientError>(number.to_string())
+            assert_eq!(text(&cache, "a/1").await, None, "others do not see the mark");
+            client.delete(Delete::key("a/1")).await?;
+            Ok::<_, ClientError>("own")
         });
-        assert_eq!(filled.await.expect("filled").value, "1");
+        assert_eq!(filled.await.expect("filled").value, "own");
+        assert_eq!(text(&cache, "a/1").await, None);
 
-        client.delete(Delete::key("a/1")).await.expect("deleted");
-        let cache = client.cache("a/").open().await.expect("opened");
         let filled = cache.get_or_fill("a/1", LONG, || async {
             client.put(Put::new("a/1", "newer")).await?;
             Ok::<_, ClientError>("older")

@@ -3,6 +3,7 @@ package io.tenure.cache;
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -46,13 +47,15 @@ class FillTest extends SharedServer {
         try (Cache cache = tenure.cache("again/", HOUR)) {
             assertThat(cache.getOrFill("again/a", HOUR, () -> {
                 assertThat(other.get("again/a").text()).isEqualTo("\0filling");
-                if (runs.isEmpty()) {
-                    other.delete("again/a");
-                }
+                other.delete("again/a");
                 runs.add(Thread.currentThread());
                 return new byte[] {(byte) runs.size()};
-            })).containsExactly(2);
-            assertThat(cache.get("again/a").value()).containsExactly(2);
+            })).containsExactly(1);
+            assertThat(other.get("again/a")).isNull();
+            assertThat(cache.getOrFill("again/a", HOUR, () -> {
+                other.put("again/a", "newer");
+                return new byte[0];
+            })).asString(UTF_8).isEqualTo("newer");
             assertThat(runs).containsOnly(Thread.currentThread());
         }
     }

@@ -99,7 +99,7 @@ final class Fill {
         return changed;
     }
 
-    /** Completes the result, unless another caller fills the key or changes it. */
+    /** Completes the result, unless another caller fills the key. */
     private CompletableFuture<Void> fill() {
         return core.grants.grant(FILLER).thenCompose(filler -> {
             TxnRequest mark = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(key, 0)).addSuccess(Ops.put(key, MARK, filler.id)).build();
@@ -113,11 +113,17 @@ final class Fill {
 
     private CompletableFuture<Void> compute(ResponseHeader marked) {
         Compare isUnchanged = Ops.modifiedAt(key, marked.getRevision());
-        return loader.get().thenCompose(value -> entries.put(Entries.of(key, value), ttlMillis, isUnchanged).thenAccept(isStored -> {
-            if (isStored) {
-                result.complete(value.toByteArray());
-            }
-        }));
+        return loader.get().thenCompose(value -> entries.put(Entries.of(key, value), ttlMillis, isUnchanged)
+                .thenCompose(isStored -> isStored ? CompletableFuture.completedFuture(value) : newerOr(value))
+                .thenAccept(chosen -> result.complete(chosen.toByteArray())));
+    }
+
+    private CompletableFuture<ByteString> newerOr(ByteString computed) {
+        return core.store.read(KeyRange.of(key).range()).thenApply(response -> {
+            mirror.invalidate(key);
+            KeyValue newer = filled(response.getKvsList());
+            return newer == null ? computed : newer.getValue();
+        });
     }
 
     private <T> void then(CompletableFuture<T> step, Consumer<T> next) {
