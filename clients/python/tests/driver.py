@@ -2,10 +2,10 @@
 
 import argparse
 import asyncio
-import atexit
 import contextlib
 import functools
 import json
+import os
 import queue
 import sys
 import threading
@@ -348,8 +348,6 @@ def main() -> None:
     parser.add_argument("--close-timeout-ms", type=int, default=10_000)
     flags = parser.parse_args()
     tls = tenure.Tls(flags.cacert, flags.cert, flags.key) if flags.cacert else None
-    # Python aborts if a daemon thread prints while it exits. This hook runs after that of the client.
-    atexit.register(OUTPUT.acquire)
     close_timeout = flags.close_timeout_ms / 1000
     client = tenure.Client(
         flags.endpoints, tls=tls, user=flags.user, password=flags.password, close_timeout=close_timeout
@@ -370,6 +368,9 @@ def main() -> None:
     background(run)
     for line in sys.stdin:
         lines.put(line)
+    # A normal exit would wait for the locks that the scenario has left. No line of output may be cut off.
+    with OUTPUT:
+        os._exit(0)
 
 
 if __name__ == "__main__":

@@ -77,18 +77,15 @@ def test_one_caller_computes_a_value(client, server):
 
 
 def test_a_computation_that_fails_or_is_out_of_date_stores_nothing(client):
-    cache, results = client.cache("p/"), ["new", "old"]
+    cache = client.cache("p/")
     with pytest.raises(ZeroDivisionError):
         cache.get_or_fill("p/1", lambda: 1 / 0, ttl=600)
     with pytest.raises(tenure.InvalidArgument, match="str or bytes"):
         cache.get_or_fill("p/1", dict, ttl=600)
 
-    def compute():
-        if len(results) == 2:
-            client.delete("p/1")
-        return results.pop()
-
-    assert cache.get_or_fill("p/1", compute, ttl=600) == b"new"
+    assert cache.get_or_fill("p/1", lambda: client.delete("p/1") and "own", ttl=600) == b"own"
+    assert not client.get("p/1")
+    assert cache.get_or_fill("p/1", lambda: client.put("p/1", "newer") and "own", ttl=600) == b"newer"
 
 
 def test_a_cancelled_computation_passes_to_the_next_task(client, server):

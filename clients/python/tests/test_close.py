@@ -1,4 +1,4 @@
-"""Closing a client while `lead` or `locked` runs a function, and failures of the client's own thread."""
+"""Closing a client while work holds a lock, and failures of the client's own thread."""
 
 import asyncio
 import queue
@@ -22,9 +22,16 @@ def pool():
         yield pool
 
 
-@pytest.fixture(params=["lead", "locked"])
+@pytest.fixture(params=["lead", "locked", "with"])
 def start(request):
     """Runs a function with the lock `a`."""
+
+    def in_block(client, work, ttl=600):
+        with client.lock("a", ttl=ttl) as lock:
+            work(lock)
+
+    if request.param == "with":
+        return in_block
     if request.param == "lead":
         return lambda client, work, ttl=600: client.lead("a", work, ttl=ttl)
     return lambda client, work, ttl=600: client.locked("a", ttl=ttl)(lambda: work(client.current_lock()))()
@@ -59,12 +66,13 @@ def test_a_generator_finishes_and_reenters_during_a_close(client, server, pool):
             again.put("k", "v")
 
     with server.client(close_timeout=600) as other:
-        for lock in other.locked("a", ttl=600, until_complete=True)(steps)():
+        for lock in other.locked("a", ttl=600)(steps)():
             pool.submit(other.close)
             lock.wait_lost()
     assert client.get("k") and not client.leader("a")
 
 
+@pytest.mark.parametrize("start", ["lead", "locked"], indirect=True)
 @pytest.mark.parametrize("follow", [tenure.Client.watch, tenure.Client.observe, services.follow])
 def test_close_ends_the_iterations_of_a_function(client, server, pool, start, follow):
     def work(lock):
@@ -96,6 +104,35 @@ def test_the_lock_of_a_function_that_continues_is_not_released(client, server, p
         lock = locks.get()
     assert lock.loss and client.leader("a") and not client.leader("by hand")
     may_end.set()
+
+
+def test_close_waits_for_the_release_of_another_thread(client, server, pool):
+    def work():
+        lock = other.session(600).lock("a")
+        has_begun.set()
+        lock.wait_lost()
+        lock.put("k", "done")
+        lock.release()
+
+    has_begun = threading.Event()
+    with server.client(close_timeout=600) as other:
+        working = pool.submit(work)
+        assert has_begun.wait(TIMEOUT)
+    working.result()
+    assert client.get("k") and not client.leader("a")
+
+
+def test_a_lock_that_is_left_to_expire_keeps_all_leases_that_it_depends_on(client, server, pool):
+    with server.client(close_timeout=0.05) as other:
+        session = other.grant(tenure.LeaseSpec(600, parent=other.session(600)))
+        session.lock("a", shared=True)
+        on_child = pool.submit(session.lock, "a", shared=True).result()
+    assert client.get(on_child.key)
+
+
+def test_close_does_not_wait_for_a_lock_that_has_ended_with_its_session(server, pool):
+    with server.client(close_timeout=600) as other, other.session(600) as session:
+        pool.submit(session.lock, "a").result()
 
 
 @pytest.mark.parametrize("caller", ["function", "callback"])
@@ -131,6 +168,7 @@ def test_close_does_not_wait_for_its_caller(client, server, pool, start, caller)
 def test_the_end_of_a_process(client, server, code, is_held):
     program = """
 import os, signal, sys, threading, tenure
+sys.stderr = sys.stdout
 tenure._locks.acquisition.CLEANUP_TIMEOUT = 60
 client = tenure.Client(sys.argv[1], timeout=60, close_timeout=600)
 locked, has_begun = client.locked("a", ttl=600), threading.Event()
@@ -139,7 +177,8 @@ def background(work):
     threading.Thread(target=locked(lambda: has_begun.set() or work()), daemon=True).start()
     has_begun.wait()
 """
-    python(program + code, *server.addresses)
+    warnings = python(program + code, *server.addresses).splitlines()
+    assert ["left to expire" in line for line in warnings] == [True] * is_held
     assert bool(client.leader("a")) == is_held and bool(client.get("k")) == ("put" in code)
 
 

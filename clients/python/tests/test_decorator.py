@@ -1,7 +1,8 @@
-"""`locked` on work that runs after the call has returned, and upgrades."""
+"""`locked` on work that runs after the call has returned, nested calls, and upgrades."""
 
 import asyncio
 import contextlib
+import contextvars
 import functools
 from concurrent.futures import ThreadPoolExecutor
 
@@ -18,7 +19,7 @@ def hidden(function):
 
 @pytest.mark.parametrize("wrap", [lambda function: function, hidden])
 def test_a_generator_holds_the_lock_until_it_ends(client, wrap):
-    @client.locked("a", ttl=600, until_complete=True)
+    @client.locked("a", ttl=600)
     @wrap
     def echo():
         try:
@@ -90,21 +91,41 @@ def test_hidden_async_work_is_covered_until_its_loop_ends(client, server):
     assert client.get("k").version == 2 and not client.leader("a")
 
 
-def test_a_hidden_coroutine_does_not_block_the_next_call_in_its_event_loop(client, caplog):
-    @client.locked("a", ttl=600, timeout=0)
-    @hidden
+def test_work_that_would_run_after_the_release_is_refused(client, server):
     async def handle():
-        has_begun.set()
-        await barrier.wait()
+        raise AssertionError("it must not run")
 
-    async def main():
-        first = asyncio.create_task(handle())
-        await has_begun.wait()
-        await asyncio.gather(first, handle())
+    async def steps():
+        yield await handle()
 
-    has_begun, barrier = asyncio.Event(), asyncio.Barrier(2)
-    asyncio.run(main())
-    assert "tenure.aio.Client" in caplog.text
+    async def scenario(aio):
+        @aio.locked("a", ttl=600)
+        async def returns_steps():
+            return steps()
+
+        with pytest.raises(tenure.InvalidArgument, match="after its lock is released"):
+            await returns_steps()
+
+    for function in handle, steps, contextlib.asynccontextmanager(steps):
+        with pytest.raises(tenure.InvalidArgument, match=r"tenure\.aio\.Client"):
+            client.locked("a", ttl=600)(hidden(function))()
+    run(server, scenario)
+    assert not client.leader("a")
+
+
+def test_a_context_manager_below_another_decorator_holds_the_lock(client):
+    manager, locked = contextlib.contextmanager(lambda: (yield 7)), client.locked("a", ttl=600)
+    with locked(hidden(manager))():
+        assert client.leader("a")
+    assert not client.leader("a")
+
+    @locked
+    @functools.wraps(manager)
+    def enters_it():
+        with manager() as value:
+            return value
+
+    assert enters_it() == 7
 
 
 @pytest.mark.parametrize("order", [1, -1])
@@ -135,7 +156,7 @@ def test_a_context_manager_holds_the_lock_and_rolls_back_after_a_loss(client, se
                 await lock.wait_lost()
 
     ends = []
-    outer, inner = [client.locked("a", ttl=600, until_complete=True), contextlib.contextmanager][::order]
+    outer, inner = [client.locked("a", ttl=600), contextlib.contextmanager][::order]
     with outer(inner(steps))():
         pass
     with pytest.raises(tenure.LockLost), outer(inner(steps))() as lock:
@@ -145,19 +166,87 @@ def test_a_context_manager_holds_the_lock_and_rolls_back_after_a_loss(client, se
     assert ends == [True, tenure.LockLost] * 2
 
 
-def test_the_consumer_of_a_returned_generator_can_take_the_lock(client, caplog):
-    numbers = client.locked("a", ttl=600)(lambda: (number for number in range(2)))
-    assert list(zip(numbers(), numbers(), strict=True)) == [(0, 0), (1, 1)]
-    assert caplog.text.count("runs after its lock is released") == 1
+@pytest.mark.parametrize("kind", [{}, {"shared": True}, {"permits": 1}])
+def test_a_nested_call_reenters(client, kind):
+    locked = client.locked("a", ttl=600, **kind)
+    token = locked(lambda: client.current_lock().token)
+
+    @locked
+    def outer():
+        assert token() == client.current_lock().token and client.leader("a")
+
+    outer()
+    for held in kind, {}:
+        with client.lock("a", ttl=600, **held) as lock:
+            assert token() == lock.token and client.leader("a")
+    assert not client.leader("a")
 
 
-def test_by_default_a_generator_warns_and_can_take_the_lock_itself(client, caplog):
+def test_a_nested_call_is_refused_after_a_loss(client):
     @client.locked("a", ttl=600)
-    def tokens():
-        with client.lock("a", timeout=0) as lock:
-            yield lock.token
+    def outer():
+        client.delete(client.current_lock().key)
+        client.current_lock().wait_lost()
+        client.locked("a")(client.put)("k", "v")
 
-    assert len(list(tokens())) == 1 and "until_complete=True" in caplog.text
+    with pytest.raises(tenure.LockLost):
+        outer()
+    assert not client.get("k")
+
+
+def test_a_generator_reenters_in_any_thread_but_other_threads_wait(client):
+    token = client.locked("a", ttl=600, timeout=0.2)(lambda: client.current_lock().token)
+
+    @client.locked("a", ttl=600)
+    def steps():
+        yield token()
+        yield token()
+        yield pool.submit(contextvars.copy_context().run, token).exception()
+
+    with ThreadPoolExecutor(1) as pool:
+        running = steps()
+        assert next(running) == pool.submit(next, running).result()
+        assert [type(error) for error in running] == [tenure.LockTimeout]
+
+
+def test_only_the_task_of_a_function_reenters(client, server):
+    async def scenario(aio):
+        @aio.locked("a", ttl=600, timeout=0.2)
+        async def token():
+            return aio.current_lock().token
+
+        @aio.locked("a", ttl=600)
+        async def outer():
+            assert await token() == aio.current_lock().token
+            with pytest.raises(tenure.LockTimeout, match="not free in time"):
+                await asyncio.create_task(token())
+
+        await outer()
+
+    run(server, scenario)
+
+
+def test_a_call_that_would_wait_for_its_caller_forever_fails(client, server):
+    locked = client.locked("a", ttl=600)
+    numbers, fails = locked(lambda: (number for number in range(2))), pytest.raises(tenure.LockTimeout, match="forever")
+
+    async def scenario(aio):
+        @aio.locked("a", ttl=600)
+        async def steps():
+            yield
+
+        async for _ in steps():
+            with fails:
+                await aio.lock("a")
+
+    with client.lock("a", ttl=600), fails:
+        client.session(600).lock("a", shared=True)
+    for _ in (number for number in numbers()):
+        with fails:
+            locked(print)()
+    with contextlib.contextmanager(locked(lambda: (yield)))(), fails:
+        locked(print)()
+    run(server, scenario)
 
 
 def test_an_upgrade_succeeds_alone_and_fails_beside_others(client):
@@ -185,7 +274,10 @@ def test_a_thread_that_has_left_a_generator_does_not_own_its_lock(client):
     with ThreadPoolExecutor(1) as pool:
         pool.submit(next, reading)
         assert isinstance(pool.submit(client.lock, "a", timeout=0.2).exception(), tenure.LockTimeout)
-    reading.close()
+        waiting = pool.submit(client.locked("a", ttl=600)(int))
+        queue_has(client, 2)
+        reading.close()
+    assert waiting.result() == 0
     queue_has(client, 0)
 
 

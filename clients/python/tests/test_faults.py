@@ -31,7 +31,8 @@ def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
             until(lambda: lock._lease.deadline > deadline + 1)
             lock.put("k", "v")
             lock.release()
-            assert waiter.result().token > lock.token
+            with waiter.result() as successor:
+                assert successor.token > lock.token
             assert next(watch).kv.value == b"v"
 
 

@@ -134,7 +134,7 @@ def test_a_keyboard_interrupt_leaves_no_claim(client):
     with client.lock("a", ttl=60):
         with pytest.raises(KeyboardInterrupt):
             threading.Thread(target=interrupt).start()
-            session.lock("a")
+            session.lock("a", timeout=TIMEOUT)
         queue_has(client, 1)
 
 
@@ -150,6 +150,7 @@ def test_an_election(client):
         assert next(leaders).value == b"uno"
         first.resign()
         assert next(leaders).create_revision == second.result().token
+    second.result().resign()
 
 
 def run(server, scenario):

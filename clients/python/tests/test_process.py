@@ -1,7 +1,12 @@
 """Exits, forks, and other clients in the same process."""
 
+import sys
+import types
+
 import pytest
 from conftest import python
+
+import tenure
 
 OPEN = """
 import os, sys, tenure
@@ -104,7 +109,7 @@ def test_it_works_if_python_lacks_the_constant_of_the_clock(server):
     python("import time; vars(time).pop('CLOCK_BOOTTIME', None)" + OPEN + "session.check()", *server.addresses)
 
 
-@pytest.mark.parametrize("call", ["lock.release()", "session.close()", "client.close()"])
+@pytest.mark.parametrize("call", ["lock.release()", "session.close()", "lock.release(); client.close()"])
 def test_a_finalizer_in_the_thread_of_the_client_frees_the_lock(client, server, call):
     code = f"""
 import gc, threading
@@ -157,3 +162,21 @@ sys.settrace(None)
 print(len(revisions) > 10)
 """
     assert python(OPEN + code, *server.addresses) == "True\n"
+
+
+def test_a_loss_is_logged_without_any_set_up(server):
+    program = """
+import sys, time, io, tenure
+sys.stderr = io.StringIO()
+with tenure.Client(sys.argv[1], timeout=60) as client:
+    client.delete(client.lock("a", ttl=600).key)
+    while "lost the lock 'a'" not in sys.stderr.getvalue():
+        time.sleep(0.01)
+"""
+    python(program, *server.addresses)
+
+
+def test_uwsgi_without_threads_is_refused(server, monkeypatch):
+    monkeypatch.setitem(sys.modules, "uwsgi", types.SimpleNamespace(opt={}, has_threads=0))
+    with server.client() as client, pytest.raises(tenure.InvalidArgument, match="--enable-threads"):
+        client.get("k")

@@ -42,6 +42,7 @@ def test_a_semaphore_has_its_number_of_holders(client):
         assert not fourth.done()
         client.resize("a", 3)
         fourth.result().check()
+    session.close()
 
 
 def test_tasks_of_one_session_get_the_lock_in_the_order_of_their_calls(client, server):
@@ -81,8 +82,8 @@ def test_a_user_who_may_only_use_the_keys_below_the_name_waits_for_the_lock(tmp_
             with session.lock("a"):
                 waiter = pool.submit(session.lock, "a")
                 queue_has(client, 2)
-            assert waiter.result().token
-            assert {lease.reserved_for for lease in client.leases()} == {"shop"}
+            with waiter.result():
+                assert {lease.reserved_for for lease in client.leases()} == {"shop"}
 
 
 def test_the_decorator_locks_each_call(client, server):
@@ -189,7 +190,8 @@ def test_a_lock_call_outlasts_an_outage_and_its_first_session(tmp_path):
         cluster.resume()
         holder.release()
         waiter.join()
-        assert results[0].token > holder.token
+        with results[0] as lock:
+            assert lock.token > holder.token
 
 
 def test_a_try_that_fails_does_not_queue(client):
@@ -217,7 +219,8 @@ def test_callers_take_turns_on_a_session_that_is_older_than_authentication(tmp_p
                 for options in {"timeout": 0.3}, {"timeout": 0, "shared": True}:
                     with pytest.raises(tenure.LockTimeout):
                         session.lock("a", **options)
-            assert second.result().token > first.token
+            with second.result() as lock:
+                assert lock.token > first.token
 
 
 @pytest.mark.parametrize("options", [{"shared": True}, {"permits": 20}, {"permits": 20, "ephemeral": True}])
@@ -236,6 +239,7 @@ def test_callers_that_need_not_wait_enter_together(client, server, monkeypatch, 
         calls = asyncio.gather(*(session.lock("a", timeout=0, **options) for _ in range(20)))
         asyncio.get_running_loop().call_soon(all_wait.set)
         assert len({lock.token for lock in await calls}) == 20
+        await session.close()
 
     monkeypatch.setattr(Claim, "enter", enter_together)
     run(server, scenario)

@@ -84,7 +84,8 @@ def test_a_waiter_does_not_depend_on_its_watch(client, monkeypatch):
     with ThreadPoolExecutor() as pool, client.lock("a", ttl=600) as holder:
         waiter = pool.submit(client.lock, "a", ttl=600, timeout=TIMEOUT)
         until(lambda: 2 in watched)
-    assert waiter.result().token > holder.token
+    with waiter.result() as lock:
+        assert lock.token > holder.token
 
 
 def test_a_silent_watch_of_leases_reports_a_gap(client, wiretap, hasty_streams):

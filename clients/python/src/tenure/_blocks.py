@@ -7,9 +7,11 @@ block.
 
 import asyncio
 import contextlib
+import functools
 import inspect
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from types import FrameType
 
 from ._core import Core
 from ._interrupts import Guard, caller
@@ -21,6 +23,16 @@ from ._runtime.owner import Owner
 from ._runtime.runner import closed
 
 
+def stack(start: FrameType | None = None) -> dict[object, int]:
+    """The frames from the caller's or another one outwards, each with its current instruction."""
+    frames: dict[object, int] = {}
+    frame = start or inspect.currentframe()
+    while frame:
+        frames[id(frame), frame.f_code] = frame.f_lasti
+        frame = frame.f_back
+    return frames
+
+
 @dataclass(frozen=True)
 class CallSite:
     """Where a block starts or ends. `__exit__` is not told its block, and a generator can end in any thread or task."""
@@ -29,6 +41,8 @@ class CallSite:
     # These identify frames. References would keep their variables alive, so a dropped generator could keep its lock.
     caller: object
     generator: object
+    # The stack outside of the generator, if there is one.
+    readers: dict[object, int]
 
     @staticmethod
     def current() -> "CallSite":
@@ -36,7 +50,8 @@ class CallSite:
         calling = frame and (id(frame), frame.f_code)
         while frame and not frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
             frame = frame.f_back
-        return CallSite(Owner.current(), calling, frame and (id(frame), frame.f_code))
+        readers = stack(frame.f_back) if frame and frame.f_back else {}
+        return CallSite(Owner.current(), calling, frame and (id(frame), frame.f_code), readers)
 
     def find_start(self, starts: Sequence["CallSite"]) -> int:
         """The index of the block that ends here. `starts` has the oldest block first."""
@@ -122,7 +137,10 @@ class Blocks:
         if outer and outer.start.owner.includes(start.owner):
             self._share_count += 1
             try:
-                entry = await (self._again(self._timeout) if outer.entry.is_released else outer.entry.reenter())
+                again = functools.partial(self._again, self._timeout)
+                entry = await self._core.runs.hold(
+                    again if outer.entry.is_released else outer.entry.reenter, start.owner
+                )
             except BaseException:
                 self._release_mutex()
                 raise
@@ -136,7 +154,8 @@ class Blocks:
             await self._core.locks.release(self._latest)
             if self._latest.ended is CLOSING:
                 raise closed()
-            return Block(await self._again(max(0, end - now())), start)
+            again = functools.partial(self._again, max(0, end - now()))
+            return Block(await self._core.runs.hold(again, start.owner), start)
         except BaseException:
             self._release_mutex()
             raise
@@ -147,6 +166,7 @@ class Blocks:
             self._mutex.release()
 
     def push(self, block: Block) -> None:
+        self._core.runs.note_block(block.entry, block.start.owner)
         if not self._open:
             self._latest = block.entry
         self._open.append(block)

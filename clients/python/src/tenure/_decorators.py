@@ -20,7 +20,6 @@ from typing import Any, ParamSpec, Protocol, TypeVar, overload
 from . import _arguments as arguments
 from ._arguments import Text
 from ._handles import LockBase
-from ._runtime.log import warn_once
 from .errors import InvalidArgument, LockLost
 
 _T = TypeVar("_T")
@@ -41,21 +40,16 @@ class AsyncDecorator(Protocol):
     def __call__(self, function: Callable[_P, _G], /) -> Callable[_P, _G]: ...
 
 
-def for_threads(name: _Name, take: _Take, until_complete: bool, function: _Function) -> _Function:
-    """Covering a generator is an option, because a consumer that takes the same lock would wait for itself."""
+def for_threads(name: _Name, take: _Take, function: _Function) -> _Function:
     arguments.function(function)
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
         raise InvalidArgument(f"{function!r} must not be async. Async functions need tenure.aio.Client.")
 
-    def enter(*positional: Any, **named: Any) -> Iterator[Any]:
-        with function(*positional, **named) as value:
-            yield value
-
-    if until_complete and _is_made_by(contextlib.contextmanager, function):
-        return functools.wraps(function)(contextlib.contextmanager(_generator(name, take, enter)))
-    if until_complete and inspect.isgeneratorfunction(function):
+    if _is_made_by(contextlib.contextmanager, function):
+        return functools.wraps(function)(_context_manager(name, take, function))
+    if inspect.isgeneratorfunction(function):
         return functools.wraps(function)(_generator(name, take, function))
-    return functools.wraps(function)(_plain(name, take, until_complete, function))
+    return functools.wraps(function)(_plain(name, take, function))
 
 
 def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
@@ -74,24 +68,33 @@ def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function
     raise InvalidArgument(f"{function!r} must be an async function. Others need tenure.Client.")
 
 
-def _plain(name: _Name, take: _Take, until_complete: bool, function: _Function) -> _Function:
-    """It must not cover async results. The next call would block the event loop that the holder needs."""
+def _plain(name: _Name, take: _Take, function: _Function) -> _Function:
+    """It cannot cover async results. The next call would block the event loop that the holder needs."""
     # Another decorator can hide that the whole body runs later.
-    wraps_generator = _yields(inspect.unwrap(function))
+    body = inspect.unwrap(function)
+    wraps_generator, wraps_async_generator = inspect.isgeneratorfunction(body), inspect.isasyncgenfunction(body)
 
     def call(*positional: Any, **named: Any) -> Any:
         chosen = _choose(name, positional, named)
         with take(chosen) as lock, lock._running():
             result = function(*positional, **named)
-        if until_complete and inspect.isgenerator(result):
+        if inspect.isgenerator(result):
             return _generator(chosen, take, lambda: result)()
-        if _is_deferred(result) or (
-            wraps_generator and isinstance(result, AbstractContextManager | AbstractAsyncContextManager)
-        ):
-            _warn_uncovered(function)
+        if wraps_generator and isinstance(result, AbstractContextManager):
+            return _context_manager(chosen, take, lambda: result)()
+        if _is_deferred(result) or (wraps_async_generator and isinstance(result, AbstractAsyncContextManager)):
+            raise _refuse_uncovered(function, result)
         return result
 
     return call
+
+
+def _context_manager(name: _Name, take: _Take, function: _Function) -> _Function:
+    def enter(*positional: Any, **named: Any) -> Iterator[Any]:
+        with function(*positional, **named) as value:
+            yield value
+
+    return contextlib.contextmanager(_generator(name, take, enter))
 
 
 def _coroutine(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
@@ -100,7 +103,7 @@ def _coroutine(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
             with lock._running():
                 result = await function(*positional, **named)
         if _is_deferred(result):
-            _warn_uncovered(function)
+            raise _refuse_uncovered(function, result)
         return result
 
     return call
@@ -145,6 +148,8 @@ def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Fun
         lock = await take(_choose(name, positional, named))
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_exit(lock)
+            # The steps have blocks of their own. This one shows the consumer that the lock is held between them.
+            _block = lock._note_block()
             inner = function(*positional, **named)
             step, value = functools.partial(_first_step, inner), None
             try:
@@ -202,18 +207,15 @@ def _is_made_by(decorator: _Function, function: _Function) -> bool:
     return getattr(function, "__code__", None) is decorator(function).__code__
 
 
-def _yields(function: _Function) -> bool:
-    return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
-
-
 def _is_deferred(result: object) -> bool:
     return inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result)
 
 
-def _warn_uncovered(function: _Function) -> None:
-    """The result may only deliver finished data. With a lock around it, a consumer that takes this lock would deadlock."""
-    warn_once(
-        "%s returns work that runs after its lock is released. Put `locked` directly on a function that yields or awaits. "
-        "A generator needs until_complete=True, and async functions need tenure.aio.Client.",
-        getattr(function, "__qualname__", type(function).__name__),
+def _refuse_uncovered(function: _Function, result: object) -> InvalidArgument:
+    if inspect.iscoroutine(result):
+        # Otherwise, Python would warn that it was never awaited.
+        result.close()
+    return InvalidArgument(
+        f"{function!r} has returned work that would run after its lock is released. "
+        "Put `locked` of tenure.aio.Client directly on the function that awaits or yields."
     )

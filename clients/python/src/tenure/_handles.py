@@ -12,10 +12,10 @@ from typing import Any, Generic, NamedTuple, ParamSpec, Protocol, TypeVar
 
 from . import _arguments as arguments
 from . import _callbacks as callbacks
+from . import _nesting as nesting
 from . import _redirect as redirect
-from . import _upgrades as upgrades
 from ._arguments import Text
-from ._blocks import Blocks
+from ._blocks import Block, Blocks, CallSite
 from ._caches.fill import Filler
 from ._caches.mirror import Mirror
 from ._core import Core, Cores
@@ -97,8 +97,7 @@ class ClientBase:
         """Starts its thread and connects with the first call.
 
         Without `endpoints`, or with None, the variable TENURE_ENDPOINTS applies if it is set. `timeout` is how many
-        seconds a call tries to reach the cluster. `close_timeout` is how long `close` waits for the functions of `lead`
-        and `locked`.
+        seconds a call tries to reach the cluster. `close_timeout` is how long `close` waits for work that holds a lock.
         """
         login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
         if login is None and (user, password) != (None, None):
@@ -137,15 +136,20 @@ class LockOptions(NamedTuple):
     ephemeral: bool
 
     def take(self, core: Core, name: Text) -> Work[Entry]:
-        return self._prepare(core, name)()
+        return core.runs.hold(self._prepare(core, self._request(name)))
 
     def start_run(self, core: Core, name: Text) -> Work[Entry]:
-        return core.runs.start(self._prepare(core, name), is_nested=bool(core.runs.current()))
+        request = self._request(name)
+        if outer := nesting.to_reenter(core, request):
+            return core.runs.start(outer.reenter)
+        return core.runs.start(self._prepare(core, request))
 
-    def _prepare(self, core: Core, name: Text) -> Callable[[], Work[Entry]]:
-        request = Request.of(name, self.timeout, shared=self.shared, permits=self.permits, ephemeral=self.ephemeral)
+    def _request(self, name: Text) -> Request:
+        return Request.of(name, self.timeout, shared=self.shared, permits=self.permits, ephemeral=self.ephemeral)
+
+    def _prepare(self, core: Core, request: Request) -> Callable[[], Work[Entry]]:
         new_spec = core.grant_spec_factory(LeaseSpec(self.ttl, self.holder))
-        return functools.partial(core.locks.take_alone, new_spec, upgrades.recognize(core, request))
+        return functools.partial(core.locks.take_alone, new_spec, nesting.recognize(core, request))
 
 
 class Held:
@@ -229,7 +233,8 @@ class SessionBase(Held):
         return self._own
 
     def _acquire(self, request: Request) -> Work[Entry]:
-        return self._core.locks.take(self._own, upgrades.recognize(self._core, request, self._own))
+        request = nesting.recognize(self._core, request, self._own)
+        return self._core.runs.hold(functools.partial(self._core.locks.take, self._own, request))
 
     def _check_can_start_block(self) -> None:
         self.check()
@@ -283,6 +288,12 @@ class LockBase(Held):
     def _running(self) -> AbstractContextManager[None]:
         """Surrounds the function for which `lead` or `locked` has taken this lock."""
         return self._core.runs.inside(self._first_entry, self)
+
+    def _note_block(self) -> Block:
+        """Lets nested calls recognize a lock that the caller holds without `with`, while it keeps the result."""
+        block = Block(self._first_entry, CallSite.current())
+        nesting.note_block(self._core, block)
+        return block
 
     @property
     def _entry(self) -> Entry:

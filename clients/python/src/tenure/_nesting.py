@@ -1,49 +1,80 @@
-"""Recognizes upgrades: calls for an exclusive lock from inside a `with` block that shares the same lock. Such a call
-would otherwise wait for itself.
+"""Recognizes calls for a lock from code that already holds it. Such a call would otherwise wait for itself. Instead,
+it upgrades the lock, re-enters it, or fails.
 
 The thread alone does not identify the holder, because a pool can use it for other work while a generator is suspended
 in a block. So the frame of the `with` statement must also be on the caller's stack.
 """
 
 import dataclasses
-import inspect
+import math
 import weakref
 from collections.abc import Iterator
 from contextvars import ContextVar
 
-from ._blocks import Block
+from ._blocks import Block, stack
 from ._core import Core
 from ._leases.lease import Lease
+from ._locks.acquisition import Entry
 from ._locks.queue import Request
 from ._runtime.owner import Owner
+from .errors import LockTimeout
 
-# The blocks with a shared lock or a permit that have started in this context, each with the ID of its client's core.
+# The `with` statements that have started in this context, each with the ID of its client's core.
 _BLOCKS: ContextVar[tuple[tuple[int, weakref.ref[Block]], ...]] = ContextVar("tenure.blocks", default=())
 
 
 def note_block(core: Core, block: Block) -> None:
-    if not block.entry.claim.request.is_exclusive:
-        _BLOCKS.set(tuple((core_id, weakref.ref(one)) for core_id, one in (*_held(), (id(core), block))))
+    _BLOCKS.set(tuple((core_id, weakref.ref(one)) for core_id, one in (*_held(), (id(core), block))))
+
+
+def to_reenter(core: Core, request: Request) -> Entry | None:
+    """An entry of the caller that excludes at least those whom the request would exclude."""
+    caller = Owner.current()
+    # A generator can continue in another thread than its block has started in.
+    of_runs = (run.entry for run in core.runs.current() if run.owner.includes(caller))
+    of_blocks = (block.entry for block in _blocks(core, request) if _encloses_caller(block))
+    for entry in *of_runs, *of_blocks:
+        held = entry.claim.request
+        if held.name == request.name and (held.is_exclusive or held.value == request.value):
+            return entry
+    return None
 
 
 def recognize(core: Core, request: Request, session: Lease | None = None) -> Request:
-    """Marks the request if it is an upgrade. A try-lock is none, and neither is a call on another session."""
-    if not request.is_exclusive or not request.timeout:
-        return request
+    """Marks the request if it is an upgrade. A try-lock is none, and neither is a call on another session.
+
+    Raises if the request is no upgrade, and would wait for the caller forever.
+    """
+    blocks = list(_blocks(core, request))
     entries = {
         block.entry
-        for core_id, block in _held()
-        if core_id == id(core)
-        and block.entry.claim.request.name == request.name
+        for block in blocks
+        if not block.entry.claim.request.is_exclusive
         and session in (None, block.entry.acquisition.session)
         and _encloses_caller(block)
     }
-    if not entries:
-        return request
-    # A claim that was re-entered elsewhere has another holder.
-    holders = entries | {run.entry for run in core.runs.current()}
-    own = (entry.claim for entry in entries if entry.acquisition.entries <= holders)
-    return dataclasses.replace(request, upgrades=frozenset((claim.key, claim.token) for claim in own))
+    if entries and request.is_exclusive and request.timeout:
+        # A claim that was re-entered elsewhere has another holder.
+        holders = entries | {run.entry for run in core.runs.current()}
+        own = (entry.claim for entry in entries if entry.acquisition.entries <= holders)
+        return dataclasses.replace(request, upgrades=frozenset((claim.key, claim.token) for claim in own))
+    if request.timeout == math.inf and any(_blocks_forever(block, request) for block in blocks):
+        raise LockTimeout(
+            f"{request.title} is held by the caller or by a generator that it reads, so this call would wait forever. "
+            "Use `reenter` of the held lock, or finish the generator first."
+        )
+    return request
+
+
+def _blocks_forever(block: Block, request: Request) -> bool:
+    conflicts = request.is_exclusive or block.entry.claim.request.is_exclusive
+    return conflicts and not block.entry.claim.loss() and (_encloses_caller(block) or _is_read_by_caller(block))
+
+
+def _blocks(core: Core, request: Request) -> Iterator[Block]:
+    for core_id, block in _held():
+        if core_id == id(core) and block.entry.claim.request.name == request.name:
+            yield block
 
 
 def _held() -> Iterator[tuple[int, Block]]:
@@ -53,7 +84,13 @@ def _held() -> Iterator[tuple[int, Block]]:
 
 
 def _encloses_caller(block: Block) -> bool:
-    frame = inspect.currentframe()
-    while frame and (id(frame), frame.f_code) != block.start.caller:
-        frame = frame.f_back
-    return frame is not None and block.start.owner.includes(Owner.current())
+    return block.start.owner.includes(Owner.current()) and block.start.caller in stack()
+
+
+def _is_read_by_caller(block: Block) -> bool:
+    """Whether code that has started the block's generator has moved on to this call. A pool's loop does not move on:
+    it calls all work from one instruction.
+    """
+    readers = block.start.readers
+    has_moved_on = any(readers.get(frame, at) != at for frame, at in stack().items())
+    return has_moved_on and block.start.owner.includes(Owner.current())

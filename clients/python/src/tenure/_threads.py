@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import ParamSpec, Self, TypeVar
 
 from . import _arguments as arguments
-from . import _callbacks, _decorators, _upgrades, _watch
+from . import _callbacks, _decorators, _nesting, _watch
 from . import _kv as kv
 from ._arguments import Text
 from ._blocks import Block, CallSite
@@ -117,7 +117,7 @@ class Lock(LockBase, _Waits):
 
     def reenter(self) -> "Lock":
         """Takes the lock once more. It is free when all have released it."""
-        return _open(self._core, self._entry.reenter(), self._core.locks.release, Lock)
+        return _open(self._core, self._core.runs.hold(self._entry.reenter), self._core.locks.release, Lock)
 
     def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
@@ -141,7 +141,7 @@ class Lock(LockBase, _Waits):
             statement.at_end(lambda: runner.detach(blocks.end, block))
             self._unentered.dismiss()
             if statement.exit():
-                _upgrades.note_block(self._core, block)
+                _nesting.note_block(self._core, block)
 
         runner.open(blocks.enter(start), blocks.end, guard)
         return self
@@ -300,21 +300,18 @@ class Cache(CacheBase, _Closing):
         """The value of a key. If it is missing, one caller in the cluster computes it, and stores it for `ttl` seconds.
 
         The others wait. If `compute` raises, the next caller computes. If the key is written or deleted meanwhile, the
-        result may be out of date, and is discarded.
+        result is not stored. Its caller then gets the key's new value, or the result if there is none.
         """
         _check_is_plain(compute)
         (runner, mirror, filler), ttl_ms = self._copy, arguments.milliseconds("ttl", ttl, TTL_MIN)
         if cached := self.get(key):
             return cached.value
-        while True:
-            found: bytes | Mark = b""
-            try:
-                found = runner.block(filler.value_or_mark(mirror.inside(key)), filler.unmark)
-                value = found if isinstance(found, bytes) else runner.block(filler.store(found, compute(), ttl_ms))
-            finally:
-                runner.detach(filler.unmark, found)
-            if value is not None:
-                return value
+        found: bytes | Mark = b""
+        try:
+            found = runner.block(filler.value_or_mark(mirror.inside(key)), filler.unmark)
+            return found if isinstance(found, bytes) else runner.block(filler.store(found, compute(), ttl_ms))
+        finally:
+            runner.detach(filler.unmark, found)
 
     def refresh(self) -> None:
         """Waits until the cache has all writes that were acknowledged before this call."""
@@ -332,7 +329,7 @@ class Client(ClientBase, _Closing):
     `timeout` limits how long a call tries to reach the cluster. A lock call tries until its own timeout, if that is
     longer. A timeout, a cancellation or an exception from a signal handler removes a waiter from the queue.
 
-    `close()` and a normal exit of the process revoke all sessions, and wait at most 2 s for that. A `__del__` method
+    `close()` and a normal exit of the process wait for the holders of locks, and revoke all sessions. A `__del__` method
     may call `release` and `close`. Other calls raise `RuntimeError` if the garbage collector runs it in the client's
     own thread.
 
@@ -458,11 +455,11 @@ class Client(ClientBase, _Closing):
         ephemeral: bool = False,
         until_complete: bool = False,
     ) -> Callable[[Callable[_P, _T]], Callable[_P, _T]]:
-        """A decorator that runs each call in a `with` block of `lock`. A call from within that block waits for itself.
+        """A decorator that runs each call in a `with` block of `lock`. A call from within such a block re-enters it.
 
         `name` can be a function that gets the arguments of the call, and returns the name. `current_lock` tells the
-        function of a risk or a loss. With `until_complete`, a generator holds the lock from its first step until it ends
-        or is closed. Otherwise, it runs after the release, and the client logs a warning.
+        function of a risk or a loss. A generator holds the lock from its first step until it ends or is closed, so
+        `until_complete` has no effect.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
 
@@ -470,7 +467,7 @@ class Client(ClientBase, _Closing):
             core = self._core
             return _open(core, options.start_run(core, chosen), core.locks.release, Lock)
 
-        return functools.partial(_decorators.for_threads, name, take, until_complete)
+        return functools.partial(_decorators.for_threads, name, take)
 
     def current_lock(self) -> Lock:
         """The lock of the innermost function that `locked` or `lead` runs. Raises `RuntimeError` outside of one."""
@@ -532,8 +529,9 @@ class Client(ClientBase, _Closing):
     def close(self) -> None:
         """Revokes all sessions of this client in this process. This also happens when the program exits.
 
-        It first reports a loss to the functions of `lead` and `locked`, and waits up to `close_timeout` for them. If one still
-        runs then, or is the caller, its lock is left to expire. Pending touches of web sessions are sent.
+        It first reports a loss to the holders of locks, and waits up to `close_timeout` for their releases. A lock that is
+        still held then is left to expire, and so is one whose block or function is the caller. The caller's other locks
+        are released. Pending touches of web sessions are sent.
         """
         self._cores.close()
 

@@ -12,14 +12,14 @@ from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from . import _arguments as arguments
-from . import _callbacks, _decorators, _upgrades, _watch
+from . import _callbacks, _decorators, _nesting, _watch
 from . import _kv as kv
 from ._arguments import Text
 from ._blocks import Block, CallSite
 from ._caches.mirror import Mirror
 from ._core import Core
 from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, LockOptions, SessionBase, leads_again
-from ._interrupts import Statement
+from ._interrupts import Statement, caller
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._leases import grace
 from ._leases import table as lease_table
@@ -152,7 +152,7 @@ class Lock(LockBase, _Waits):
 
     def reenter(self) -> "Opening[Lock]":
         """Takes the lock once more. It is free when all have released it."""
-        return _take(self._core, self._entry.reenter, Lock)
+        return _take(self._core, functools.partial(self._core.runs.hold, self._entry.reenter), Lock)
 
     async def release(self) -> None:
         """Raises `LockLost` if the lock was lost before. Further calls do nothing."""
@@ -171,7 +171,9 @@ class Lock(LockBase, _Waits):
         blocks, start = self._blocks, CallSite.current()
         block = blocks.adopt(start) or await self._runner.wait(blocks.acquire(start), blocks.end)
         blocks.push(block)
-        _upgrades.note_block(self._core, block)
+        # An exit stack can have thousands of blocks, and none of them encloses a later call.
+        if (frame := caller()) and frame.f_globals is not vars(contextlib):
+            _nesting.note_block(self._core, block)
         # A timeout that expires at the loss tells its own cancellation from those of others.
         scope = await asyncio.timeout(None).__aenter__()
         self._alarms[block] = scope, asyncio.create_task(self._interrupt_at_loss(block, scope))
@@ -329,15 +331,13 @@ class Cache(CacheBase, _Closing):
         (runner, mirror, filler), ttl_ms = self._copy, arguments.milliseconds("ttl", ttl, TTL_MIN)
         if cached := await self.get(key):
             return cached.value
-        while True:
-            found = await runner.wait(filler.value_or_mark(mirror.inside(key)), filler.unmark)
-            if isinstance(found, bytes):
-                return found
-            try:
-                if (value := await runner.wait(filler.store(found, await compute(), ttl_ms))) is not None:
-                    return value
-            finally:
-                runner.detach(filler.unmark, found)
+        found = await runner.wait(filler.value_or_mark(mirror.inside(key)), filler.unmark)
+        if isinstance(found, bytes):
+            return found
+        try:
+            return await runner.wait(filler.store(found, await compute(), ttl_ms))
+        finally:
+            runner.detach(filler.unmark, found)
 
     async def refresh(self) -> None:
         """Waits until the cache has all writes that were acknowledged before this call."""
@@ -456,7 +456,8 @@ class Client(ClientBase, _Closing):
     ) -> _decorators.AsyncDecorator:
         """A decorator that runs each call in an `async with` block of `lock`. `name` can be a function of the arguments.
 
-        An async generator holds the lock from its first step until it ends or is closed.
+        A call from within such a block of the same task re-enters it. An async generator holds the lock from its
+        first step until it ends or is closed.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
         return functools.partial(_decorators.for_asyncio, name, functools.partial(_start_run, self, options))
@@ -518,7 +519,8 @@ class Client(ClientBase, _Closing):
     async def close(self) -> None:
         """Revokes all sessions of this client in this process. This also happens when the program exits.
 
-        It first cancels the functions of `lead` and `locked`, and waits up to `close_timeout` for them. If one still
-        runs then, or is the caller, its lock is left to expire. Pending touches of web sessions are sent.
+        It first cancels the blocks and functions that hold locks, and waits up to `close_timeout` for all releases. A lock
+        that is still held then is left to expire, and so is one whose block or function is the caller. The caller's other
+        locks are released. Pending touches of web sessions are sent.
         """
         await self._cores.close_async()

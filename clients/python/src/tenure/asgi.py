@@ -16,8 +16,8 @@ from ._recipes import documents
 from ._recipes import web_format as web
 from ._recipes.web_changes import update
 from ._recipes.web_format import Content, WebSession
-from ._recipes.web_store import NO_NAMESPACE, Store, Stores, lifetime_ms
-from ._runtime.log import log, show_if_unhandled
+from ._recipes.web_store import Store, Stores, lifetime_ms
+from ._runtime.log import log
 from .errors import Closed, InvalidArgument, OutcomeUnknown, StoreFull, TenureError, Unavailable
 
 __all__ = ["Cookie", "Session", "SessionMiddleware"]
@@ -148,8 +148,6 @@ class SessionMiddleware:
             raise InvalidArgument("user_in must be a str, and cookie like tenure.asgi.Cookie(name='session')")
         self._app = app
         self._stores = Stores(client, namespace)
-        if namespace is None:
-            show_if_unhandled(NO_NAMESPACE, "`namespace`")
         self._user_in = user_in
         self._idle = web.checked(Content(idle=idle)).idle
         self._lifetime_ms = lifetime_ms(lifetime)

@@ -28,7 +28,7 @@ from ._recipes import web_format as web
 from ._recipes.web_changes import update
 from ._recipes.web_format import Content, Stored
 from ._recipes.web_store import NO_NAMESPACE, Store, Stores, lifetime_ms
-from ._runtime.log import show_if_unhandled, warn_once
+from ._runtime.log import warn_once
 from ._runtime.runner import Work
 from .errors import InvalidArgument
 from .web_sessions import WebSessions
@@ -60,8 +60,8 @@ def _namespace() -> str | None:
 
 
 # Django imports the backend when it starts, so mistakes appear before the first request.
-if settings.configured and _namespace() is None:
-    show_if_unhandled(NO_NAMESPACE, _NAMESPACE)
+if settings.configured:
+    _namespace()
 
 
 class _ProjectSessions(WebSessions):

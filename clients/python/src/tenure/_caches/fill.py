@@ -87,8 +87,8 @@ class Filler:
             if not mark:
                 self._leases.give_up([lease])
 
-    async def store(self, mark: Mark, result: Text, ttl_ms: int) -> bytes | None:
-        """Returns None if the key has changed."""
+    async def store(self, mark: Mark, result: Text, ttl_ms: int) -> bytes:
+        """If the key has changed, this returns its new value, or else the result without storing it."""
         if (value := arguments.data("a computed value", result)) == FILLING:
             raise InvalidArgument(f"a computed value must not be {FILLING!r}")
         lease, _ = await self._leases.grant_unheld(wire.NewLease(ttl_ms=ttl_ms, holder="cache", forget=True))
@@ -96,7 +96,7 @@ class Filler:
         if await self._write(kv.txn([when], [kv.Put(mark.key, value, lease=lease)])):
             return value
         self._leases.revoker.release([lease], "", 0, ttl_ms / 1000)
-        return None
+        return next((newer.value for newer in await self._mirror.fetch(mark.key)), value)
 
     async def unmark(self, found: bytes | Mark) -> None:
         """Deletes the mark, unless the result has replaced it."""

@@ -15,7 +15,7 @@ from typing import Any
 from .._runtime.clock import now
 from ..errors import Cause, Loss
 
-# Tells a function of `lead` or `locked` to stop. The client keeps its lock while it waits for the function.
+# Tells the holder of a lock to stop. The client keeps the lock while it waits for that.
 CLOSING = Loss(Cause.RELEASED, "the client was closed")
 
 
@@ -85,13 +85,14 @@ class Hold:
     def bind(self, task: asyncio.Task[Any]) -> None:
         """Cancels the task after a loss. Unlike `lost`, this needs no timer, and so may be a little late."""
         listening = contextlib.ExitStack()
-        listening.enter_context(self._listening(task.cancel))
+        listening.enter_context(self.listening(task.cancel))
         task.add_done_callback(lambda _: listening.close())
         if self.loss():
             task.cancel()
 
     @contextlib.contextmanager
-    def _listening(self, listener: Callable[[], object]) -> Iterator[None]:
+    def listening(self, listener: Callable[[], object]) -> Iterator[None]:
+        """The loop calls the listener when this or one of its parents ends."""
         for hold in self._chain():
             hold._listeners.add(listener)
         try:
@@ -110,7 +111,7 @@ class Hold:
 
     async def _until(self, left: Callable[[], float]) -> None:
         ended = asyncio.Event()
-        with self._listening(ended.set):
+        with self.listening(ended.set):
             while (pause := self.remaining() - left()) > 0:
                 timer = asyncio.get_running_loop().call_later(pause, ended.set)
                 try:

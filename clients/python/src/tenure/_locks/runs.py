@@ -1,5 +1,5 @@
-"""Tracks runs, so that closing the client does not pass on their locks too early. A run is one call of a function of the
-program that the library makes under a lock: for `lead` or for `locked`. Each run has a session of its own.
+"""Tracks runs, so that closing the client does not pass on their locks too early. A run is the work under one entry of a
+lock, until its release. For `lead` and `locked`, that is a function which the library calls.
 """
 
 import asyncio
@@ -7,11 +7,12 @@ import contextlib
 import logging
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from .._leases.grants import Leases
 from .._leases.hold import CLOSING, Hold
+from .._leases.lease import Lease
 from .._runtime.log import log
 from .._runtime.owner import Owner
 from .._runtime.runner import Work, closed, within
@@ -27,10 +28,15 @@ EXIT_TIMEOUT = 1.0
 class Run:
     entry: Entry
     owner: Owner
+    is_function: bool
+    is_in_block: bool = False
     # The public object for the entry, once the function has started.
     lock: Any = None
     # It waits for `close`, so `close` must not wait for it.
     has_called_close: bool = False
+    # Its owner has called `close` outside of a block, and so has given up the lock.
+    is_finished: bool = False
+    cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
 
 
 # The runs that the current code is part of, with the innermost one last.
@@ -44,43 +50,63 @@ class Runs:
         self.is_closing = False
         self._leases = leases
         self._runs: dict[Hold, Run] = {}
-        self._waiting: set[asyncio.Task[Any]] = set()
+        # Closing cancels these tasks, except for those whose owner is in a run.
+        self._waiting: dict[asyncio.Task[Any], Owner | None] = {}
         self._changed = asyncio.Event()
 
     def current(self) -> list[Run]:
-        return [run for run in _CURRENT.get() if run.entry in self._runs]
+        """The functions that the caller is part of."""
+        return [run for run in _CURRENT.get() if run.is_function and run.entry in self._runs]
 
-    def start(self, take: Callable[[], Work[Entry]], *, is_nested: bool = False) -> Work[Entry]:
-        """Takes the lock for a run. A nested run is a step of another one, so it may start while the client closes."""
-        return self._start(take, Owner.current(), is_nested)
+    def start(self, take: Callable[[], Work[Entry]]) -> Work[Entry]:
+        """Takes the lock for a function."""
+        return self._start(take, Owner.current(), is_function=True, is_nested=bool(self.current()))
 
-    async def _start(self, take: Callable[[], Work[Entry]], owner: Owner, is_nested: bool) -> Entry:
-        entry = await (take() if is_nested else self._until_closing(take))
-        self._runs[entry] = Run(entry, owner)
+    def hold(self, take: Callable[[], Work[Entry]], owner: Owner | None = None) -> Work[Entry]:
+        """Takes a lock that the program releases itself. The default owner is the caller."""
+        return self._start(take, owner or Owner.current(), is_function=False, is_nested=bool(self.current()))
+
+    async def _start(
+        self, take: Callable[[], Work[Entry]], owner: Owner, *, is_function: bool, is_nested: bool
+    ) -> Entry:
+        """A nested run is a step of another one, so it may start while the client closes."""
+        entry = await (take() if is_nested else self._until_closing(take, owner))
+        self._runs[entry] = run = Run(entry, owner, is_function)
         entry.on_released = self._forget
+        if not is_function:
+            # A program need not release a lock that has ended with its session.
+            run.cleanup.enter_context(entry.claim.listening(lambda: self._forget(entry)))
         return entry
+
+    def note_block(self, entry: Entry, owner: Owner) -> None:
+        if run := self._runs.get(entry):
+            run.owner, run.is_in_block = owner, True
 
     def wait_for_change(self, wait: Callable[[], Work[T]]) -> Work[T]:
         """A run that iterates over a watch does not look at its lock. The end of the iteration tells it to stop."""
         return self._until_closing(wait) if self.current() else wait()
 
-    async def _until_closing(self, work: Callable[[], Work[T]]) -> T:
-        if self.is_closing:
+    async def _until_closing(self, work: Callable[[], Work[T]], owner: Owner | None = None) -> T:
+        if self.is_closing and owner not in self._owners():
             raise closed()
         task = asyncio.current_task()
         assert task
-        self._waiting.add(task)
+        self._waiting[task] = owner
         try:
             return await work()
         finally:
-            self._waiting.discard(task)
+            del self._waiting[task]
+
+    def _owners(self) -> set[Owner]:
+        return {run.owner for run in self._runs.values()}
 
     def note_refused_release(self, entry: Entry) -> None:
         """The client no longer accepts calls, but it may not have revoked its sessions yet."""
         self._leases.cluster.runner.post(self._forget, entry)
 
     def _forget(self, entry: Entry) -> None:
-        self._runs.pop(entry, None)
+        if run := self._runs.pop(entry, None):
+            run.cleanup.close()
         self._changed.set()
 
     @contextlib.contextmanager
@@ -111,20 +137,25 @@ class Runs:
 
     def note_close(self, *, blocks_thread: bool) -> None:
         """Finds the runs that cannot end before the caller's `close` returns."""
-        current, caller = self.current(), Owner.current()
-        for run in self._runs.copy().values():
-            if run in current or (run.owner.is_blocked_by_caller() if blocks_thread else run.owner == caller):
-                run.has_called_close = True
+        caller, runs = Owner.current(), list(self._runs.copy().values())
+        # A callback is part of a run, but has a thread or task of its own.
+        waiting = {run.owner for run in _CURRENT.get() if run.entry in self._runs}
+        for run in runs:
+            is_own = run.owner.is_blocked_by_caller() if blocks_thread else run.owner == caller
+            run.has_called_close |= is_own or run.owner in waiting
+            run.is_finished |= is_own and not run.is_function and not run.is_in_block
         self._leases.cluster.runner.post(self._changed.set)
 
     async def stop(self, timeout: float) -> None:
         """Tells all runs to stop, and waits for them."""
         self.is_closing = True
-        for task in self._waiting:
-            task.cancel()
+        owners = self._owners()
+        for task, owner in self._waiting.items():
+            if owner not in owners:
+                task.cancel()
         for run in self._runs.values():
-            for entry in run.entry.acquisition.entries:
-                entry.end(CLOSING)
+            if not run.is_finished:
+                run.entry.end(CLOSING)
         await self._wait_for_runs(timeout)
 
     async def _wait_for_runs(self, timeout: float) -> None:
@@ -137,6 +168,10 @@ class Runs:
     async def abandon(self) -> None:
         """Lets the locks of the remaining runs expire."""
         await self._wait_for_runs(EXIT_TIMEOUT)
-        for entry in (run.entry for run in self._runs.values() if not run.entry.is_released):
-            log(logging.WARNING, "%s is left to expire, because its function still runs", entry.claim.request.title)
-            self._leases.let_go(entry.acquisition.session, "the client was closed")
+        for entry in [run.entry for run in self._runs.values() if not run.entry.is_released and not run.is_finished]:
+            log(logging.WARNING, "%s is left to expire, because its holder has not ended", entry.claim.request.title)
+            # A revoke of any of these would release it.
+            lease: Hold | None = entry.claim.lease
+            while isinstance(lease, Lease):
+                self._leases.let_go(lease, "the client was closed")
+                lease = lease.parent

@@ -1,4 +1,4 @@
-"""Logs to the standard logger `tenure`.
+"""Logs to the standard logger `tenure`. Without any handler, Python writes its warnings to stderr.
 
 The loop never calls a handler. One that blocks, or whose lock an interrupted thread holds, would stop the renewals.
 """
@@ -13,7 +13,6 @@ from collections import deque
 from .loop import Loop
 
 LOGGER = logging.getLogger("tenure")
-LOGGER.addHandler(logging.NullHandler())
 # At the level DEBUG, hpack logs all headers, and so the tokens of logins.
 if logging.getLogger("hpack").level == logging.NOTSET:
     logging.getLogger("hpack").setLevel(logging.INFO)
@@ -44,14 +43,6 @@ def log(level: int, message: str, *arguments: object) -> None:
 def warn_once(message: str, *arguments: str) -> None:
     """For mistakes that a program repeats with each request."""
     log(logging.WARNING, message, *arguments)
-
-
-def show_if_unhandled(message: str, *arguments: str) -> None:
-    """Writes a logged warning to stderr if no handler has got it. Django and uvicorn configure only their own loggers."""
-    handlers = [*LOGGER.handlers, *logging.root.handlers]
-    is_unhandled = LOGGER.propagate and all(isinstance(handler, logging.NullHandler) for handler in handlers)
-    if is_unhandled and LOGGER.isEnabledFor(logging.WARNING) and logging.lastResort:
-        logging.lastResort.handle(logging.makeLogRecord({"msg": f"tenure: {message}", "args": arguments}))
 
 
 def _launch(loop: Loop) -> None:

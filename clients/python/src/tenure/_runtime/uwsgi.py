@@ -11,8 +11,9 @@ import sys
 import threading
 from typing import Any
 
+from ..errors import InvalidArgument
 from . import host
-from .log import log, show_if_unhandled
+from .log import log
 
 _FORK_HOOKS = "py-call-uwsgi-fork-hooks"
 # With these options, uWSGI needs the GIL at points where `_FORK_HOOKS` has released it.
@@ -21,8 +22,10 @@ _OFF = (b"0", b"false", b"no", b"off")
 
 
 def protect_workers() -> None:
-    """Does nothing outside of uWSGI. Warns if a forked process can still hang."""
+    """Does nothing outside of uWSGI. Raises if it runs no threads, and warns if a forked process can still hang."""
     uwsgi: Any = sys.modules.get("uwsgi")
+    if hasattr(uwsgi, "opt") and not uwsgi.has_threads:
+        raise InvalidArgument("uWSGI runs no threads between requests, so leases would expire. Pass --enable-threads.")
     if not hasattr(uwsgi, "opt") or hasattr(uwsgi, "_tenure") or not _will_fork(uwsgi):
         return
     # A program can import this module twice, so its state is in uWSGI's module.
@@ -34,7 +37,7 @@ def protect_workers() -> None:
         # uWSGI may have finished loading.
         is_protected = False
     else:
-        is_protected = uwsgi.has_threads and _INCOMPATIBLE.isdisjoint(options) and _enable_after_loading(uwsgi._tenure)
+        is_protected = _INCOMPATIBLE.isdisjoint(options) and _enable_after_loading(uwsgi._tenure)
     # The option covers only workers.
     if not is_protected or "spooler" in options:
         _warn()
@@ -94,4 +97,3 @@ def _enable_after_loading(lent: list[object]) -> bool:
 def _warn() -> None:
     warning = "new uWSGI processes can hang, because the client is used before they are forked. Pass --lazy-apps."
     log(logging.WARNING, warning)
-    show_if_unhandled(warning)
