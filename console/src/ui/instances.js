@@ -108,7 +108,9 @@ function actions(instance) {
   const leave = {
     title: t('Deregister {name}?', { name }),
     text: instance.unconfirmed
-      ? t('It leaves the list. If its lease has expired, its process registers it again when it reconnects. To keep it out of service, use maintenance.')
+      ? t(
+          'It leaves the list. If its lease has expired, its process registers it again when it reconnects. To keep it out of service, use maintenance.',
+        )
       : t('It leaves the list. Its process keeps running, and does not register it again.'),
     verb: t('Deregister'),
     done: t('The instance was deregistered.'),

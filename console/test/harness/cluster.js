@@ -133,11 +133,10 @@ export class Cluster {
   /** An agent that requires tokens. Its node has a name of its own, because a second agent with the same name would be refused. */
   async agent(...flags) {
     const [state, port] = [mkdtempSync(join(directory, 'agent-')), await freePort()];
-    const agent = new Daemon(
-      TENURE,
-      ['agent', `--state-dir=${state}`, `--listen=${port}`, '--dns=off', '--require-tokens', ...flags],
-      { ...this.env, TENURE_AGENT_NODE: `node-${port}` },
-    );
+    const agent = new Daemon(TENURE, ['agent', `--state-dir=${state}`, `--listen=${port}`, '--dns=off', '--require-tokens', ...flags], {
+      ...this.env,
+      TENURE_AGENT_NODE: `node-${port}`,
+    });
     const origin = `http://127.0.0.1:${port}`;
     await until('the agent', async () => (await fetch(`${origin}/health`)).ok);
     const token = (role) => readFileSync(join(state, 'tokens', role), 'utf8').trim();

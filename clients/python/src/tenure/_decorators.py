@@ -149,7 +149,7 @@ def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Fun
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_exit(lock)
             # The steps have blocks of their own. This one shows the consumer that the lock is held between them.
-            _block = lock._note_block()
+            lock._note_block()
             inner = function(*positional, **named)
             step, value = functools.partial(_first_step, inner), None
             try:

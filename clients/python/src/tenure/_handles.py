@@ -289,11 +289,11 @@ class LockBase(Held):
         """Surrounds the function for which `lead` or `locked` has taken this lock."""
         return self._core.runs.inside(self._first_entry, self)
 
-    def _note_block(self) -> Block:
-        """Lets nested calls recognize a lock that the caller holds without `with`, while it keeps the result."""
-        block = Block(self._first_entry, CallSite.current())
-        nesting.note_block(self._core, block)
-        return block
+    def _note_block(self) -> None:
+        """Lets nested calls recognize a lock that the caller holds without `with`."""
+        # The note lasts only as long as the block.
+        self._noted_block = Block(self._first_entry, CallSite.current())
+        nesting.note_block(self._core, self._noted_block)
 
     @property
     def _entry(self) -> Entry:
