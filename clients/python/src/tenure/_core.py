@@ -102,6 +102,7 @@ class Core:
         """Stops the runs, sends pending touches, revokes the sessions that no run needs, and ends the thread."""
         self.runs.note_close(blocks_thread=True)
         self.runner.stop(lambda: self.runs.stop(self.family.close_timeout), self._release_all)
+        self.runs.log_abandoned()
 
     async def _release_all(self) -> None:
         touching = self.runner.spawn(self._send_touches(list(self.pending_touches)))

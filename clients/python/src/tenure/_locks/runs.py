@@ -53,6 +53,7 @@ class Runs:
         # Closing cancels these tasks, except for those whose owner is in a run.
         self._waiting: dict[asyncio.Task[Any], Owner | None] = {}
         self._changed = asyncio.Event()
+        self._abandoned: list[str] = []
 
     def current(self) -> list[Run]:
         """The functions that the caller is part of."""
@@ -169,9 +170,15 @@ class Runs:
         """Lets the locks of the remaining runs expire."""
         await self._wait_for_runs(EXIT_TIMEOUT)
         for entry in [run.entry for run in self._runs.values() if not run.entry.is_released and not run.is_finished]:
-            log(logging.WARNING, "%s is left to expire, because its holder has not ended", entry.claim.request.title)
+            self._abandoned.append(entry.claim.request.title)
             # A revoke of any of these would release it.
             lease: Hold | None = entry.claim.lease
             while isinstance(lease, Lease):
                 self._leases.let_go(lease, "the client was closed")
                 lease = lease.parent
+
+    def log_abandoned(self) -> None:
+        """For the caller of `close`. The process could exit before the loop's records are written."""
+        titles, self._abandoned = self._abandoned, []
+        for title in titles:
+            log(logging.WARNING, "%s is left to expire, because its holder has not ended", title)
