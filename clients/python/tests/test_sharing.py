@@ -82,7 +82,8 @@ def test_a_user_who_may_only_use_the_keys_below_the_name_waits_for_the_lock(tmp_
             with session.lock("a"):
                 waiter = pool.submit(session.lock, "a")
                 queue_has(client, 2)
-            with waiter.result():
+            with waiter.result() as lock:
+                assert lock.token
                 assert {lease.reserved_for for lease in client.leases()} == {"shop"}
 
 
