@@ -17,7 +17,7 @@ check_names() {
 start_run() {
 	scratch="$(mktemp -d)"
 	trap 'rm -rf "$scratch"' EXIT
-	touch "$scratch/summary" "$scratch/results"
+	touch "$scratch"/{passed,FAILED,results}
 }
 
 # run STAGE…: runs stages one after another. `idle:STAGE` gets the lowest priority, so that it does not delay tests with real time.
@@ -67,7 +67,7 @@ run_check() {
 
 	line="$(format_result "$name" "$result" "$elapsed" "$cpu")"
 	[ "$result" = passed ] || line="$(blame "$kind" "$name" "$log")"$'\n'"$line"
-	echo "$line" >>"$scratch/summary"
+	echo "$line" >>"$scratch/$result"
 	echo "$name $result $cpu" >>"$scratch/results"
 	if is_recording; then record "$name" "$result" "$elapsed" "$cpu" "$log"; fi
 }
@@ -92,7 +92,8 @@ show_aside() {
 # Ends with the line "N passed, N failed". Fails if a check has failed.
 summarize() {
 	echo
-	cat "$scratch/summary"
+	# Failures come last, because only the end of a long log may be kept.
+	cat "$scratch"/{passed,FAILED}
 	say "took$(minutes $SECONDS), CPU $(minutes "$(awk '{ cpu += $3 } END { print cpu + 0 }' "$scratch/results")")"
 	awk '{ count[$2]++ } END { printf "%d passed, %d failed\n", count["passed"], count["FAILED"]; exit count["FAILED"] > 0 }' "$scratch/results"
 }

@@ -9,8 +9,9 @@ copy="$(realpath -m "$2")"
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 mkdir "$copy"
-tar --create --exclude target --exclude dependency-reduced-pom.xml LICENSE clients/java crates/tenure-proto/proto |
-	tar --extract --no-same-owner --directory "$copy"
+# Only files, because tar fails if another build adds something to a directory that it is reading.
+find LICENSE clients/java crates/tenure-proto/proto -name target -prune -o -type f ! -name dependency-reduced-pom.xml -print0 |
+	tar --create --null --files-from - | tar --extract --no-same-owner --directory "$copy"
 MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" nice mvn --batch-mode --quiet --file "$copy/clients/java" \
 	--activate-profiles "$module" --projects "$module" --also-make \
 	package dependency:build-classpath -DincludeScope=runtime -Dmdep.outputFile=target/classpath >&2

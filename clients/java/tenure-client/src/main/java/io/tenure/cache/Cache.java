@@ -39,7 +39,8 @@ public interface Cache extends AutoCloseable {
      * Returns the value of a key. If it is missing, one caller in the cluster runs its loader on its own thread, and stores the result for
      * the TTL. The others wait, so a loader must not ask for its own key.
      *
-     * <p>If the key is written or deleted meanwhile, the result is not stored. Its caller gets the new value, or the result if there is none.
+     * <p>If the key is written or deleted meanwhile, the result is not stored. Its caller gets the new value, or the result if
+     * there is none.
      * If the loader throws, its caller gets the exception, and another one takes over. After a crash, that takes 5 s.
      *
      * @throws io.tenure.StoreFullException if the key is missing and the cluster is out of space
