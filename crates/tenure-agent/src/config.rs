@@ -35,6 +35,7 @@
 
 mod changes;
 mod complete;
+mod copy_file;
 mod direct_edit;
 mod document;
 mod error;
@@ -148,7 +149,7 @@ impl ConfigSet {
     pub fn new(client: &Client, name: impl Into<String>) -> Result<ConfigSet, ConfigError> {
         let name = name.into();
         names::check(&name).map_err(|why| invalid("set", &name, why))?;
-        Ok(ConfigSet { client: client.with_write_ids(), name, expected_revision: None })
+        Ok(ConfigSet { client: client.clone(), name, expected_revision: None })
     }
 
     /// Lets changes fail with [`ConfigError::Changed`] unless the set was last published at this revision. 0 means that it must not exist.

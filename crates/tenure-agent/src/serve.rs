@@ -130,9 +130,6 @@ impl Agent {
             tasks.spawn(Arc::clone(&context.local).remove_leftovers());
             tasks.spawn(abandoned::run(Arc::clone(&context)));
         }
-        if context.settings.strict_sessions {
-            tasks.spawn(Arc::clone(&context.sessions).start_early(context.client.clone()));
-        }
         let urls = listeners.iter().map(|listener| listener.url.clone()).collect();
         let needs_tokens = listeners.iter().any(|listener| !listener.policy.is_open)
             || xds.as_ref().is_some_and(|port| !port.policy.is_open);

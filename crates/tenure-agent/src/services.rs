@@ -222,7 +222,6 @@ impl Service {
 impl Services {
     /// Creates a handle for the services of the client's cluster.
     pub fn new(client: Client) -> Services {
-        let client = client.with_write_ids();
         let group = Arc::new(client.lease_group().wait_after_stall(STALL_WAIT));
         let key_poll = Arc::new(KeyPoll::new(client.clone()));
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));

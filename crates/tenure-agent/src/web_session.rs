@@ -6,7 +6,7 @@
 //! | `/web-sessions/NS/sessions/ID` | `{"user":"alice","idle_ms":1800000,"data":{"cart":["tea"]}}`; the store for `tower-sessions` may add `tower` |
 //! | `/web-sessions/NS/sessions-by-user/USER/ID` | empty; in `USER`, `/` is encoded as `%2F`, and `%` as `%25` |
 //!
-//! `NS` is the *namespace*, which separates the sessions of applications. Without a namespace, the keys lack `/web-sessions/NS`.
+//! `NS` is the *namespace*, which separates the sessions of applications.
 //!
 //! ```no_run
 //! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_agent::web_session::WebSessionError> {
@@ -57,10 +57,10 @@ use self::{
 };
 
 pub use cached::CachedSessions;
-pub use keys::{key_ranges, namespace_key_range};
+pub use keys::namespace_key_range;
 pub use token::{BadSessionId, BadToken, SessionId, Token};
 #[cfg(feature = "tower-sessions")]
-pub use tower_store::TowerStore;
+pub use tower_store::{TowerStore, TowerStoreBuilder};
 
 const IDLE: Duration = Duration::from_secs(30 * 60);
 /// The shortest idle timeout that a session can have.
@@ -137,23 +137,11 @@ impl WebSessions {
         WebSessions::without_namespace(client).in_namespace(namespace)
     }
 
-    /// Creates a handle for the web sessions without a namespace, and logs a warning: all such applications on a cluster accept each
-    /// other's logins. Prefer [`WebSessions::with_namespace`].
-    pub fn new(client: Client) -> WebSessions {
-        tracing::warn!(
-            "web sessions have no namespace, so other applications without one share their logins; use WebSessions::with_namespace"
-        );
-        WebSessions::without_namespace(client)
-    }
-
-    pub(crate) fn without_namespace(client: Client) -> WebSessions {
+    /// Creates a handle that lists and ends the sessions that older programs have stored without a namespace. It cannot create or
+    /// change sessions, because all such programs would accept each other's logins.
+    pub fn without_namespace(client: Client) -> WebSessions {
         let touches = Arc::new(Touches::new(client.clone()));
-        WebSessions {
-            client: client.with_write_ids(),
-            keys: Keys::default(),
-            touches,
-            queues: Arc::default(),
-        }
+        WebSessions { client, keys: Keys::default(), touches, queues: Arc::default() }
     }
 
     /// A handle for another namespace that shares the renewals and queues of this one.
@@ -172,6 +160,7 @@ impl WebSessions {
         content: Content,
         lifetime: Option<Duration>,
     ) -> Result<(Token, WebSession), WebSessionError> {
+        self.keys.require_namespace()?;
         let token = Token::random();
         let id = token.id();
         content.check()?;
@@ -220,6 +209,7 @@ impl WebSessions {
         content: &Content,
         mut rebase: impl FnMut(&Content) -> Result<Content, WebSessionError>,
     ) -> Result<Option<WebSession>, WebSessionError> {
+        self.keys.require_namespace()?;
         let edit = |Stored { session, notes, .. }: &Stored| {
             let content =
                 if session.revision == old.revision { content.clone() } else { rebase(&session.content)? };

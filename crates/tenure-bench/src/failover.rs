@@ -208,7 +208,7 @@ impl Bystanders {
     async fn start(target: &Target, ttl: Duration, begin_ns: u64) -> Result<Bystanders> {
         let lease = target.cluster_client(0)?.grant_lease(new_lease(2 * ttl)).await?.id();
         let key = target.key("other", 0);
-        let writer = target.cluster_client(1)?.with_write_ids();
+        let writer = target.cluster_client(1)?;
         let put = async move |_| Ok(writer.put(Put::new(key.clone(), "x")).await.map(drop)?);
         let renewer = target.cluster_client(2)?;
         let renew = async move |_| Ok(renewer.keep_alive_once(lease).await.map(drop)?);

@@ -60,9 +60,6 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before another attempt to read all keys.
 const LOAD_PAUSE: Duration = Duration::from_secs(1);
 
-/// A copy up to this size is compared completely when its watch starts. Of a larger one, only the count and the newest key are.
-const COMPARED_BYTES_MAX: usize = 64 << 10;
-
 /// An up-to-date copy of all keys with a prefix; see [`Client::cache`]. All clones share it. The last one that is dropped ends the watch.
 #[derive(Clone)]
 #[must_use = "dropping the last clone stops the updates"]
@@ -231,6 +228,8 @@ impl Cache {
 struct Copy {
     keys: BTreeMap<Bytes, KeyValue>,
     cluster_id: u64,
+    /// `None` if the server does not tell it, or if the copy is partial.
+    history_id: Option<String>,
     revision: i64,
     /// The last revision that changed one of the keys.
     changed: i64,
@@ -253,6 +252,7 @@ impl Copy {
         Copy {
             keys: BTreeMap::new(),
             cluster_id: 0,
+            history_id: None,
             revision: 0,
             changed: 0,
             asked_at: Moment::FIRST,
@@ -280,13 +280,6 @@ impl Copy {
             let value = Bytes::copy_from_slice(&kv.value);
             self.keys.insert(key.clone(), KeyValue { key, value, ..kv });
         }
-    }
-
-    fn is_small(&self) -> bool {
-        self.keys
-            .values()
-            .try_fold(COMPARED_BYTES_MAX, |room, kv| room.checked_sub(kv.key.len() + kv.value.len()))
-            .is_some()
     }
 
     fn has_reached(&self, header: &ResponseHeader) -> bool {
@@ -370,6 +363,8 @@ impl Mirror {
         let asked_at = Moment::now();
         let is_partial = self.copy.borrow().is_partial;
         let read = if is_partial { only_revision(prefix) } else { Get::prefix(prefix.clone()) };
+        // It is read first, so that it cannot belong to newer data than the keys.
+        let history_id = if is_partial { None } else { client.history_id().await? };
         let response = client.get(read).await?;
         let ResponseHeader { cluster_id, revision, .. } = response.header.unwrap_or_default();
         let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
@@ -382,6 +377,7 @@ impl Mirror {
             *copy = Copy {
                 keys,
                 cluster_id,
+                history_id,
                 revision,
                 changed,
                 asked_at,
@@ -502,9 +498,10 @@ impl Mirror {
         }
     }
 
-    /// Fails if the cluster's data was replaced while the watch was disconnected. A server that restarts without its data keeps its cluster
-    /// ID, and may soon have a higher revision, so this compares keys. A strict cache then loses its lease, but its followers
-    /// still need the new data. A partial cache has too few keys to compare, so it starts again unless it is strict.
+    /// Fails if the cluster's data was replaced while the watch was disconnected. A server that restarts without its data has a new
+    /// history ID. One that runs on an old copy of its directory has not, so this also compares the count and the newest key.
+    ///
+    /// A strict cache then loses its lease, but its followers still need the new data. Without a history ID, the cache starts again.
     async fn check_history(&self, has_resumed: bool) -> Result<(), ClientError> {
         let is_partial = self.copy.borrow().is_partial;
         let needs_check = match (self.is_strict, is_partial) {
@@ -515,14 +512,18 @@ impl Mirror {
         if !needs_check {
             return Ok(());
         }
-        if is_partial {
+        let (history_id, revision) = {
+            let copy = self.copy.borrow();
+            (copy.history_id.clone(), copy.revision)
+        };
+        let is_same_history = match history_id {
+            Some(id) => self.client.history_id().await? == Some(id),
+            None => !has_resumed,
+        };
+        if !is_same_history {
             return Err(ClientError::WatchEnded { reason: "the data may have been replaced".to_owned() });
         }
-        let newest = {
-            let copy = self.copy.borrow();
-            let limit = if copy.is_small() { copy.keys.len() as i64 + 1 } else { 1 };
-            Get::prefix(self.prefix.clone()).revision(copy.revision).limit(limit)
-        };
+        let newest = Get::prefix(self.prefix.clone()).revision(revision).limit(1);
         let found = self.client.get(newest.sort(SortTarget::Mod, SortOrder::Descend)).await?;
         let keys = &self.copy.borrow().keys;
         let is_same = usize::try_from(found.count) == Ok(keys.len())

@@ -96,8 +96,6 @@ pub struct Client {
     account: Option<Account>,
     /// See [`Client::with_lease_secret`].
     pub(crate) lease_secret: Option<Arc<str>>,
-    /// See [`Client::with_write_ids`].
-    pub(crate) has_write_ids: bool,
     /// See [`Client::for_releases`].
     is_for_releases: bool,
     /// See [`Client::without_multiplexing`].
@@ -209,14 +207,10 @@ impl Client {
         Client { account: None, pending_children: Arc::default(), ..self.clone() }
     }
 
-    /// The same client, whose puts, deletes, transactions, grants and revokes survive the failure of a member. Each gets an ID, by which
-    /// the cluster applies it at most once. So the client retries it like a read. The recipes do this by themselves.
-    ///
-    /// The outcome can still be [unknown](ClientError::is_unknown), for example after the request timeout. A write after a pause of more
-    /// than a second needs one more round trip. With etcd and older versions of Tenure, writes have no IDs.
+    /// Has no effect, because all writes have IDs.
     #[must_use]
     pub fn with_write_ids(&self) -> Client {
-        Client { has_write_ids: true, ..self.clone() }
+        self.clone()
     }
 
     /// The same client, for transactions that give something up, such as a lock of your own design. If the client exceeds its request
@@ -229,15 +223,10 @@ impl Client {
     /// The same client, which sends each request as a gRPC call of its own. `TENURE_MULTIPLEX=0` does this for all clients of a process.
     ///
     /// By default, a busy client sends small requests on a shared stream, which takes less CPU time. It falls back to calls by itself, for
-    /// example with etcd. Turn the stream off if a proxy must see each call, to route, count or authorize it.
+    /// example with etcd or behind a gRPC proxy.
     #[must_use]
     pub fn without_multiplexing(&self) -> Client {
         Client { multiplexes: false, ..self.clone() }
-    }
-
-    /// The rules for a write that must not be applied twice.
-    pub(crate) fn at_most_once(&self) -> Rules {
-        Repeat::Never.with_id_if(self.has_write_ids)
     }
 
     /// Whether it has a login or a certificate of its own.
@@ -290,7 +279,6 @@ impl Client {
             shared: Arc::new(shared),
             account: None,
             lease_secret: None,
-            has_write_ids: false,
             is_for_releases: false,
             multiplexes: environment::allows_multiplexing(),
             pending_children: Arc::default(),

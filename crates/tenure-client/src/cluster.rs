@@ -70,6 +70,15 @@ impl Client {
         .await
     }
 
+    /// The ID that changes when the cluster's data is replaced, for example by a restore. `None` if the server does not tell it, as etcd.
+    pub async fn history_id(&self) -> Result<Option<String>, ClientError> {
+        match self.upgrade_status().await {
+            Ok(status) => Ok(Some(status.history_id).filter(|id| !id.is_empty())),
+            Err(error) if error.is_transient() => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
     /// Releases the formats that members hold, so that new features work and the previous version cannot run any more. Only the leader
     /// can do that, as with [`Client::move_leader`].
     pub async fn finish_upgrade(&self) -> Result<FinishUpgradeResponse, ClientError> {

@@ -44,6 +44,13 @@ pub enum ClientError {
         why: String,
     },
 
+    /// An argument is invalid. No request was sent.
+    #[error("{why}")]
+    Invalid {
+        /// What is wrong with it.
+        why: &'static str,
+    },
+
     /// A client needs at least one endpoint.
     #[error("no endpoint given")]
     NoEndpoint,
@@ -164,7 +171,7 @@ pub enum ClientError {
     },
 
     /// A lock of this session had been lost before its [release](crate::Lock::release). Someone else may have held it meanwhile.
-    #[error("the lock was lost before its release: it was broken, or lease {id} ended")]
+    #[error("the lock was lost: it was broken, or lease {id} ended")]
     LockLost {
         /// The lease of the session.
         id: LeaseId,

@@ -321,9 +321,21 @@ struct Locks {
     /// When the first of them may end.
     deadline: Option<Deadline>,
     at_least: Duration,
+    /// The conditions that their claims exist. The transaction has them too, in case it is nested in another.
+    guards: Vec<pb::Compare>,
+    /// The session of the last one.
+    session: Option<LeaseId>,
 }
 
 impl Txn {
+    /// Makes the conditions of `guards` those of a lock of this session.
+    pub(crate) fn guarded(mut self, guards: Txn, session: LeaseId) -> Txn {
+        self.0.compare.extend_from_slice(&guards.0.compare);
+        self.1.guards.extend(guards.0.compare);
+        self.1.session = Some(session);
+        self
+    }
+
     /// An empty transaction. Without conditions, it always succeeds.
     pub fn new() -> Txn {
         Txn::default()
@@ -402,10 +414,11 @@ fn kv(channel: CallChannel) -> KvClient<CallChannel> {
 }
 
 impl Client {
-    /// Writes a key. If a member fails meanwhile, the outcome can be [unknown](ClientError::is_unknown). The client retries such a write
-    /// only [with write IDs](Client::with_write_ids).
+    /// Writes a key. The write has an ID, by which the cluster applies it at most once. So if a member fails, the client retries it.
+    ///
+    /// The outcome is [unknown](ClientError::is_unknown) only after the request timeout, or with etcd, which has no such IDs.
     pub async fn put(&self, put: Put) -> Result<pb::PutResponse, ClientError> {
-        self.unary(self.at_most_once(), |channel| channel.unary("/etcdserverpb.KV/Put", &put.0)).await
+        self.unary(Rules::WRITE_WITH_ID, |channel| channel.unary("/etcdserverpb.KV/Put", &put.0)).await
     }
 
     /// Reads keys. A missing key is no error: the response then has no `kvs`. If a member fails, the client retries within the request
@@ -437,22 +450,34 @@ impl Client {
 
     /// Deletes keys. A missing key is no error: the response tells how many were deleted. Retries are as for [`Client::put`].
     pub async fn delete(&self, delete: Delete) -> Result<pb::DeleteRangeResponse, ClientError> {
-        self.unary(self.at_most_once(), |channel| channel.unary("/etcdserverpb.KV/DeleteRange", &delete.0))
+        self.unary(Rules::WRITE_WITH_ID, |channel| channel.unary("/etcdserverpb.KV/DeleteRange", &delete.0))
             .await
     }
 
     /// Runs a transaction atomically. A false condition is no error, so check the field `succeeded` of the response.
     ///
     /// A transaction that only reads is retried like [`Client::get`], and any other like [`Client::put`]. Fails with
-    /// [`ClientError::TooLate`] if a lock has less time left than [`Txn::with_at_least`] requires.
-    pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, ClientError> {
-        let Locks { deadline, at_least } = txn.1;
+    /// [`ClientError::LockLost`] if a [lock](Txn::held) is lost, and with [`ClientError::TooLate`] if one has less time left than
+    /// [`Txn::with_at_least`] requires. Neither branch runs then.
+    pub async fn txn(&self, Txn(mut request, locks): Txn) -> Result<pb::TxnResponse, ClientError> {
+        let Locks { deadline, at_least, guards, session } = locks;
         if let Some(remaining) = deadline.map(|deadline| deadline.remaining())
             && remaining < at_least
         {
             return Err(ClientError::TooLate { remaining, at_least });
         }
-        self.txn_by(self.at_most_once(), txn).await
+        let Some(session) = session else {
+            return self.txn_by(Rules::WRITE_WITH_ID, Txn(request, Locks::default())).await;
+        };
+        request.compare.retain(|compare| !guards.contains(compare));
+        let mut guarded = Txn::new().then(Txn(request, Locks::default()));
+        guarded.0.compare = guards;
+        let pb::TxnResponse { header, mut responses, .. } =
+            self.txn_by(Rules::WRITE_WITH_ID, guarded).await?;
+        match responses.pop().and_then(|op| op.response) {
+            Some(response_op::Response::ResponseTxn(inner)) => Ok(pb::TxnResponse { header, ..inner }),
+            _ => Err(ClientError::LockLost { id: session }),
+        }
     }
 
     /// The rules apply if the transaction writes.

@@ -105,7 +105,7 @@ impl Client {
     pub async fn grant_as(&self, id: LeaseId, ttl: Duration) -> Result<Grant, ClientError> {
         let request = pb::LeaseGrantRequest { ttl: whole_seconds(ttl), id: id.0 };
         let (sent_at, response) = self
-            .unary(self.at_most_once(), |channel| {
+            .unary(Rules::WRITE_WITH_ID, |channel| {
                 let sent_at = channel.sent_at();
                 async move {
                     let response = channel.unary("/etcdserverpb.Lease/LeaseGrant", &request).await?;
@@ -125,7 +125,7 @@ impl Client {
 
     /// Revokes the lease and deletes its keys. Fails with [`ClientError::LeaseNotFound`] if it does not exist.
     pub async fn revoke(&self, id: LeaseId) -> Result<pb::LeaseRevokeResponse, ClientError> {
-        self.send_revoke(id, self.at_most_once()).await
+        self.send_revoke(id, Rules::WRITE_WITH_ID).await
     }
 
     /// A caller that does not care whether the lease existed can let the request be repeated.

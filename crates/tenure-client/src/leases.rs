@@ -113,7 +113,7 @@ impl Client {
 
     /// Grants a lease. If its ID is 0, this client chooses one, so that an attempt without an answer can be repeated.
     ///
-    /// A grant with `keys` or a `resource` has a [write ID](Client::with_write_ids). On older servers, a grant with `keys` is not
+    /// A grant with `keys` or a `resource` is applied at most once, like a [put](Client::put). On older servers, a grant with `keys` is not
     /// repeated: a member that hangs could apply the first attempt after the lease has ended.
     pub async fn grant_lease(&self, lease: NewLease) -> Result<Granted, ClientError> {
         let result = self.grant_all(vec![lease]).await?.pop();
@@ -199,7 +199,7 @@ impl Client {
         let writes_keys = leases.iter().any(|lease| !lease.keys.is_empty());
         let rules = if writes_keys || leases.iter().any(|lease| !lease.resource.is_empty()) {
             let repeat = if writes_keys { Repeat::Never } else { Repeat::Idempotent };
-            repeat.with_id_if(true)
+            repeat.with_id()
         } else {
             Rules::HEDGED_WRITE
         };
@@ -276,7 +276,7 @@ impl Client {
     pub async fn revoke_all(&self, ids: &[LeaseId], reason: &str) -> Result<RevokeResponse, ClientError> {
         let request =
             pb::RevokeRequest { ids: wire_ids(ids), reason: reason.to_owned(), ..Default::default() };
-        self.send_revocation(request, self.at_most_once()).await
+        self.send_revocation(request, Rules::WRITE_WITH_ID).await
     }
 
     /// Like [`Client::revoke_all`], for the holder of the leases. The history shows that they were released. The request is repeated if

@@ -24,8 +24,8 @@
 //!
 //! The crate `tenure-agent` adds services, configuration, scheduled jobs and web sessions.
 //!
-//! * A client takes several endpoints, such as the [`default_endpoints`]. If a member fails, it connects to the next one. It retries reads,
-//!   and its writes for locks and caches. It repeats your own writes only [with write IDs](Client::with_write_ids).
+//! * A client takes several endpoints, such as the [`default_endpoints`]. If a member fails, it connects to the next one. It retries reads
+//!   and writes, and the cluster applies each write [at most once](Client::put).
 //! * A busy client sends locks and small requests on a shared stream, unless you [turn that off](Client::without_multiplexing).
 //! * Watches continue after a lost connection. If the revisions in between have been compacted, they fail ([`Watcher`]).
 //! * Leases are renewed in the background. The holder can rely on the [`Deadline`] without asking the server ([`KeepAlive`]).

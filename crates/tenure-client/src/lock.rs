@@ -7,6 +7,7 @@ pub(crate) mod break_lock;
 mod claim;
 pub(crate) mod election;
 mod entry;
+mod held;
 pub(crate) mod leader_loop;
 pub(crate) mod local_queue;
 mod orphans;
@@ -16,11 +17,11 @@ mod queue_slot;
 mod scope;
 pub(crate) mod session;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tenure_proto::mvccpb::KeyValue;
-use tokio::time;
+use tokio::{sync::Notify, time};
 
 use self::{
     claim::{Claim, Failure, PAUSE},
@@ -31,7 +32,6 @@ use self::{
 use crate::{
     channel::Rules,
     claim_key::claim_key,
-    clock::Deadline,
     error::{ClientError, Reason},
     kv::{Compare, Get, Put, Txn, records},
     lease::LeaseId,
@@ -39,8 +39,13 @@ use crate::{
     renew::loss::Loss,
 };
 
+pub use held::Lock;
+
 /// Pause before a request that the server has refused is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// How long a request with a shorter time limit waits to learn whether its lock is free.
+const ANSWER_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// Why an operation on a lock or an election failed.
 #[derive(Debug, thiserror::Error)]
@@ -102,9 +107,9 @@ pub enum LockError {
     /// [`Lock::upgrade`] was called on a permit of a semaphore.
     #[error("only a shared lock can be upgraded")]
     NotShared,
-    /// The work of [`LockRequest::run`] has a shared lock, and asked for the exclusive one without a time limit.
+    /// The work of [`LockRequest::run`] or of a leader loop asked for a lock that its own lock excludes, without a time limit.
     #[error(
-        "the caller runs under this lock, and would wait for itself; make the outer lock exclusive, and use `reenter`"
+        "the caller runs under this lock, and would wait for itself; use `run` or `reenter` with the same session"
     )]
     Deadlock,
 }
@@ -199,6 +204,9 @@ impl LockRequest {
     }
 
     /// Waits at most this long, also while the store is full. Without a limit, a full store is an error.
+    ///
+    /// A free lock is acquired even with a very short limit, because the first answer may take a second. With a limit of 0, it may take
+    /// the request timeout. If the cluster does not answer, the error is [`LockError::Client`], not [`LockError::TimedOut`].
     pub fn wait(mut self, at_most: Duration) -> LockRequest {
         self.wait = Some(at_most);
         self
@@ -209,16 +217,37 @@ impl LockRequest {
     /// It waits through outages as long as the session lasts. If its key is deleted, it queues again.
     pub async fn acquire(mut self) -> Result<Lock, LockError> {
         self.resolve_mode()?;
-        if self.wait.is_none() {
-            scope::check(self.session.id(), &self.names, self.mode)?;
+        let is_blocked = Notify::new();
+        match self.wait {
+            None if self.waits_for_caller() => Err(LockError::Deadlock),
+            None => self.held_or_lost(&is_blocked).await,
+            Some(Duration::ZERO) => match Box::pin(self.try_held()).await {
+                Err(LockError::Held) => Err(LockError::TimedOut(Duration::ZERO)),
+                held => held,
+            },
+            Some(wait) => tokio::select! {
+                biased;
+                held = self.held_or_lost(&is_blocked) => held,
+                error = self.time_out(wait, &is_blocked) => Err(error),
+            },
         }
-        let Some(wait) = self.wait else { return self.held_or_lost().await };
-        time::timeout(wait, self.held_or_lost()).await.unwrap_or(Err(LockError::TimedOut(wait)))
+    }
+
+    async fn time_out(&self, wait: Duration, is_blocked: &Notify) -> LockError {
+        time::sleep(wait).await;
+        match time::timeout(ANSWER_TIME_MIN.saturating_sub(wait), is_blocked.notified()).await {
+            Ok(()) => LockError::TimedOut(wait),
+            Err(_) => self.session.client().connect_timeout_error(wait.max(ANSWER_TIME_MIN)).into(),
+        }
     }
 
     /// Acquires the lock if it is available now. Fails with [`LockError::Held`] instead of waiting.
     pub async fn try_acquire(mut self) -> Result<Lock, LockError> {
         self.resolve_mode()?;
+        self.try_held().await
+    }
+
+    async fn try_held(self) -> Result<Lock, LockError> {
         let entry_guard = self.wait_for_entry().await?;
         if self.mode == Mode::Exclusive && self.session.use_queues().try_acquire(&self.names).is_none() {
             return Err(LockError::Held);
@@ -357,34 +386,39 @@ impl LockRequest {
         }
     }
 
-    async fn held_or_lost(&self) -> Result<Lock, LockError> {
+    /// Notifies `is_blocked` when it learns that it must wait.
+    async fn held_or_lost(&self, is_blocked: &Notify) -> Result<Lock, LockError> {
         tokio::select! {
             biased;
             loss = self.session.lost() => Err(LockError::Lost(loss)),
-            held = self.held() => held,
+            held = self.held(is_blocked) => held,
         }
     }
 
-    async fn held(&self) -> Result<Lock, LockError> {
+    async fn held(&self, is_blocked: &Notify) -> Result<Lock, LockError> {
         loop {
-            match self.queue().await {
+            match self.queue(is_blocked).await {
                 Err(LockError::Client(error)) if error.is_lease_not_found() => {
                     return Err(LockError::Lost(Loss::Gone { id: self.session.id() }));
                 }
                 Err(LockError::Client(error)) if error.reason() == Some(Reason::LocksWait) => {
+                    is_blocked.notify_one();
                     time::sleep(RETRY_PAUSE).await;
                 }
                 Err(LockError::Client(error)) if error.is_transient() => time::sleep(PAUSE).await,
-                Err(error) if error.is_transient() && self.wait.is_some() => time::sleep(RETRY_PAUSE).await,
+                Err(error) if error.is_transient() && self.wait.is_some() => {
+                    is_blocked.notify_one();
+                    time::sleep(RETRY_PAUSE).await;
+                }
                 held => return held,
             }
         }
     }
 
-    async fn queue(&self) -> Result<Lock, LockError> {
-        let mut claim = self.enter().await?;
+    async fn queue(&self, is_blocked: &Notify) -> Result<Lock, LockError> {
+        let mut claim = self.enter(is_blocked).await?;
         loop {
-            match claim.wait().await {
+            match claim.wait(is_blocked).await {
                 Ok(()) => return Ok(Lock(Arc::new(claim))),
                 // Queue again, behind the chosen candidate.
                 Err(Failure::PassedOver) => {}
@@ -401,18 +435,19 @@ impl LockRequest {
             } else {
                 // The child may have been revoked.
                 drop(claim);
-                self.enter().await?
+                self.enter(is_blocked).await?
             };
         }
     }
 
-    async fn enter(&self) -> Result<Claim, LockError> {
+    async fn enter(&self, is_blocked: &Notify) -> Result<Claim, LockError> {
         let LockRequest { session, names, mode, value, .. } = self;
         let mut entry_guard = Some(self.wait_for_entry().await?);
         let slot = match QueueSlot::take(session, names).await? {
             Some(slot) => slot,
             None => {
                 drop(entry_guard.take());
+                is_blocked.notify_one();
                 QueueSlot::wait_for_session(session, names).await
             }
         };
@@ -460,132 +495,12 @@ fn failed(failure: Failure, session: &Session) -> LockError {
 }
 
 impl Session {
-    /// Changes the number of permits of a semaphore. If it decreases, holders keep their permits until they release them.
+    /// Changes the number of permits of a semaphore. If it decreases, holders keep their permits until they release them. Fails
+    /// with [`ClientError::Invalid`] if it is 0.
     pub async fn resize(&self, semaphore: impl Into<Bytes>, permits: usize) -> Result<(), ClientError> {
-        self.client().with_write_ids().put(Put::new(semaphore, permits.max(1).to_string())).await.map(drop)
-    }
-}
-
-/// A lock that a session holds. Dropping this value releases it.
-///
-/// A process can be paused until its session expires, then continue as if it still held the lock. To prevent late writes, use
-/// [`Txn::held`], or send the [token](Lock::token) with each write.
-#[must_use = "dropping it releases the lock"]
-pub struct Lock(Arc<Claim>);
-
-impl Lock {
-    /// The fencing token. It increases from holder to holder, even after a restore.
-    pub fn token(&self) -> i64 {
-        self.0.token
-    }
-
-    /// The session that holds this lock.
-    pub fn session(&self) -> &Session {
-        &self.0.session
-    }
-
-    /// The lease of the lock's [key](crate::claim_key()). This is the session, unless another task of the session was in the queue already.
-    /// Then it is a child of the session, which ends with the lock.
-    pub fn lease(&self) -> LeaseId {
-        self.0.lease()
-    }
-
-    /// Until when the lock is held without another renewal of the session.
-    pub fn deadline(&self) -> Deadline {
-        self.0.session.deadline()
-    }
-
-    /// How long the lock is held without another renewal of the session.
-    pub fn remaining(&self) -> Duration {
-        self.deadline().remaining()
-    }
-
-    /// Changes the [value](LockRequest::value).
-    pub async fn set_value(&self, value: impl Into<Bytes>) -> Result<(), LockError> {
-        if !self.0.is_exclusive() {
-            return Err(LockError::NotExclusive);
+        if permits == 0 {
+            return Err(ClientError::Invalid { why: "a semaphore needs at least one permit" });
         }
-        self.0.set_value(value.into()).await.map_err(|failure| failed(failure, self.session()))
-    }
-
-    /// Makes the candidate with this [value](LockRequest::value) the next holder, ahead of those that have waited longer. Then stop the work and
-    /// release the lock. This waits until the others have queued again, which clients other than this one never do.
-    pub async fn choose_next(&self, candidate: impl Into<Bytes>) -> Result<(), LockError> {
-        if !self.0.is_exclusive() {
-            return Err(LockError::NotExclusive);
-        }
-        let chosen = self.0.choose_next(&candidate.into()).await;
-        chosen.map_err(|failure| failed(failure, self.session()))
-    }
-
-    /// Waits until the lock is lost, because the session ended or the key was deleted.
-    pub async fn lost(&self) -> Loss {
-        self.0.lost().await
-    }
-
-    /// The reason that was given when this lock was [broken](crate::Client::break_lock). It is kept for a minute. Stop the work first,
-    /// because this asks the cluster.
-    pub async fn break_reason(&self) -> Result<Option<String>, ClientError> {
-        for name in &self.0.names {
-            if let Some(reason) = self.session().client().break_reason(name, self.token()).await? {
-                return Ok(Some(reason));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Makes an exclusive lock shared without releasing it in between. It fails while the lock is re-entered, because the other holder
-    /// relies on it.
-    pub async fn share(&mut self) -> Result<(), LockError> {
-        let claim = self.sole_claim()?;
-        claim.share().await.map_err(|failure| failed(failure, &claim.session))
-    }
-
-    /// Makes a shared lock exclusive without releasing it in between. It keeps its token, and stays ahead of all waiters.
-    ///
-    /// If others hold the lock too, this fails with [`LockError::Held`], and the lock stays shared. It never waits, because two holders
-    /// could wait for each other. It also fails while the lock is re-entered.
-    pub async fn upgrade(&mut self) -> Result<(), LockError> {
-        match self.0.mode {
-            Mode::Exclusive => Ok(()),
-            Mode::Permits | Mode::Ephemeral(_) => Err(LockError::NotShared),
-            Mode::Shared => {
-                let claim = self.sole_claim()?;
-                let is_upgraded = claim.upgrade().await.map_err(|failure| failed(failure, &claim.session))?;
-                if is_upgraded { Ok(()) } else { Err(LockError::Held) }
-            }
-        }
-    }
-
-    /// The claim, if no other `Lock` relies on it.
-    fn sole_claim(&mut self) -> Result<&mut Claim, LockError> {
-        Arc::get_mut(&mut self.0).filter(|claim| !claim.is_inherited()).ok_or(LockError::Reentered)
-    }
-
-    /// Releases the lock, unless it is still [re-entered](LockRequest::reenter). First stop the work that it protects.
-    ///
-    /// It fails with [`ClientError::LockLost`] if the lock was broken or its session has ended, unless the program has closed the session.
-    /// If the cluster does not answer or refuses the request, the client keeps trying in the background.
-    pub async fn release(self) -> Result<(), ClientError> {
-        let Some(claim) = Arc::into_inner(self.0) else { return Ok(()) };
-        let session = claim.session.clone();
-        if claim.release().await? || session.is_closed() {
-            Ok(())
-        } else {
-            Err(ClientError::LockLost { id: session.id() })
-        }
-    }
-}
-
-impl fmt::Debug for Lock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Lock").field("token", &self.token()).field("session", self.session()).finish()
-    }
-}
-
-impl Txn {
-    /// The transaction succeeds only while this lock is held. See also [`Txn::with_at_least`].
-    pub fn held(self, lock: &Lock) -> Txn {
-        lock.0.require_claim(self).until(lock.deadline())
+        self.client().put(Put::new(semaphore, permits.to_string())).await.map(drop)
     }
 }

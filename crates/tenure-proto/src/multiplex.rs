@@ -25,3 +25,7 @@ pub const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 
 /// The longest [`CallWait`](crate::leases::CallWait). Longer waits need a watch, which operators can see in `tenure top`.
 pub const WAIT_MS_MAX: u32 = 1_000;
+
+/// A client announces this value as its HTTP/2 setting `MAX_HEADER_LIST_SIZE`. A gRPC proxy sends its own settings, so the server knows
+/// whether there is one. It then refuses streams of calls, which would bypass the proxy's rules and logs.
+pub const DIRECT_HEADER_LIST_BYTES: u32 = 65_521;

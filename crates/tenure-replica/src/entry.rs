@@ -1,7 +1,7 @@
 //! Log entries as bytes: a fixed header, then the command.
 //!
 //! ```text
-//! 0  format version (1 to 10)    1  kind of command
+//! 0  format version (1 to 11)    1  kind of command
 //! 2  member u64 LE               10 its life u64 LE
 //! 18 number u64 LE               26 quota in bytes u64 LE
 //! 34 since version 2: date in Unix milliseconds u64 LE
@@ -22,8 +22,8 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, Command, ENQUEUE_FORMAT, Entry, Flaw, HISTORY_FORMAT, LEASES_FORMAT,
-    LeaseStep, MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp,
+    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, CLAIMS_FORMAT, Command, ENQUEUE_FORMAT, Entry, Flaw, HISTORY_FORMAT,
+    LEASES_FORMAT, LeaseStep, MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp,
     TIMELINE_FORMAT, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteDigest, WriteId};
@@ -52,6 +52,8 @@ const HISTORY: u8 = 8;
 const TIMELINE: u8 = 9;
 /// The same header again, for [`ENQUEUE_FORMAT`].
 const ENQUEUE: u8 = 10;
+/// The same header again, for [`CLAIMS_FORMAT`].
+const CLAIMS: u8 = 11;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -103,7 +105,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {ENQUEUE}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {CLAIMS}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -242,7 +244,8 @@ impl Proposal {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match self.format() {
-            ENQUEUE_FORMAT.. => ENQUEUE,
+            CLAIMS_FORMAT.. => CLAIMS,
+            ENQUEUE_FORMAT => ENQUEUE,
             TIMELINE_FORMAT => TIMELINE,
             HISTORY_FORMAT => HISTORY,
             RECEIPTS_FORMAT => IDENTIFIED,
@@ -287,7 +290,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED..=ENQUEUE => 8,
+            DATED..=CLAIMS => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -489,6 +492,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&CLAIMS) => CLAIMS_FORMAT,
         Some(&ENQUEUE) => ENQUEUE_FORMAT,
         Some(&TIMELINE) => TIMELINE_FORMAT,
         Some(&HISTORY) => HISTORY_FORMAT,

@@ -21,8 +21,8 @@ use tenure_state::applied::{
     AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Receipt, Role, TimelineEvent, Token, User,
 };
 use tenure_state::command::{
-    Alarm, BOUNDED_FORMAT, ENQUEUE_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT, RESERVED_FORMAT,
-    STRICT_FORMAT, TIMELINE_FORMAT,
+    Alarm, BOUNDED_FORMAT, CLAIMS_FORMAT, ENQUEUE_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT,
+    RESERVED_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT,
 };
 use tenure_state::ids::{COUNT_MAX, HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use tenure_state::jump::Jump;
@@ -55,7 +55,8 @@ use crate::wal::Origin;
 /// | 9 | the history ID in the header, and fewer ended leases if they are large; written since [`HISTORY_FORMAT`] is in use |
 /// | 10 | events, the timeline in the header, and more archived leases; written since [`TIMELINE_FORMAT`] is in use |
 /// | 11 | the end of the wait for new locks in the header; written during this wait, and since [`ENQUEUE_FORMAT`] is in use |
-pub const FORMAT: u32 = 11;
+/// | 12 | the same rows; written since [`CLAIMS_FORMAT`] is in use, because older versions would apply later entries differently |
+pub const FORMAT: u32 = 12;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
@@ -68,6 +69,7 @@ const RECEIPTS_ROWS: u32 = 8;
 const HISTORY_ROWS: u32 = 9;
 const TIMELINE_ROWS: u32 = 10;
 const LOCK_WAIT_ROWS: u32 = 11;
+const CLAIMS_ROWS: u32 = 12;
 
 /// A decoded and checked row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -207,8 +209,9 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
+        CLAIMS_FORMAT.. => CLAIMS_ROWS,
         _ if meta.locks_wait_until.is_some() => LOCK_WAIT_ROWS,
-        ENQUEUE_FORMAT.. => LOCK_WAIT_ROWS,
+        ENQUEUE_FORMAT => LOCK_WAIT_ROWS,
         TIMELINE_FORMAT => TIMELINE_ROWS,
         HISTORY_FORMAT => HISTORY_ROWS,
         RECEIPTS_FORMAT => RECEIPTS_ROWS,

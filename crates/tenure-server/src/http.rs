@@ -113,6 +113,10 @@ impl Router {
         Router { api, http: self.http.clone(), decode_budget: self.decode_budget.clone() }
     }
 
+    pub(crate) fn connection(&self) -> Option<Arc<Connection>> {
+        Some(Arc::clone(&self.api.as_ref()?.dispatcher.connection))
+    }
+
     pub(crate) fn client_memory(&self) -> &Arc<ClientMemory> {
         &self.http.client_memory
     }

@@ -24,6 +24,7 @@ use crate::tls::pending_handshakes::PendingHandshakes;
 mod accept;
 pub(crate) mod authority;
 mod bind;
+pub(crate) mod direct;
 mod frame;
 pub(crate) mod guard;
 mod metered;

@@ -19,6 +19,7 @@ use tenure_state::ids::MemberId;
 use tenure_state::members::Member;
 use tenure_state::record::Record;
 use tenure_state::{Departed, State};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::sync::{mpsc, watch};
 use tonic::body::Body;
 
@@ -30,6 +31,7 @@ use crate::driver::outgoing::Outgoing;
 use crate::edge::etcd::waiting_call::withdraw_abandoned_claims;
 use crate::http::Router;
 use crate::listen;
+use crate::listen::direct;
 use crate::server::assembly::{Assembly, Parts};
 use crate::server::publisher::Publisher;
 use crate::telemetry::audit::Audit;
@@ -111,13 +113,18 @@ impl SimulatedServer {
         &self.http
     }
 
-    /// Answers the requests of one connection.
-    pub fn service(
+    /// Returns the socket to serve, and a function that answers its requests.
+    pub fn accept(
         &self,
+        socket: DuplexStream,
         client: SocketAddr,
-    ) -> impl Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + use<> {
+    ) -> (
+        impl AsyncRead + AsyncWrite + Unpin + use<>,
+        impl Fn(Request<Incoming>) -> BoxFuture<'static, Response<Body>> + use<>,
+    ) {
         let router = self.router.on(Arc::default(), Some(client), None);
-        move |request| router.call(request).map(|Ok(response)| response.map(Body::new)).boxed()
+        let socket = direct::detect(socket, &router);
+        (socket, move |request| router.call(request).map(|Ok(response)| response.map(Body::new)).boxed())
     }
 
     /// The page `/metrics`.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tenure_replica::effect::Checkpoint;
 use tenure_state::State;
 use tenure_state::applied::Change;
-use tenure_state::command::LEASES_FORMAT;
+use tenure_state::command::{CLAIMS_FORMAT, LEASES_FORMAT};
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::key::KeyRange;
 
@@ -88,6 +88,9 @@ impl DivergenceCheck {
         self.front = self.front.max(checkpoint.meta.applied);
         if checkpoint.meta.format >= LEASES_FORMAT {
             history.keeps_ended_since.get_or_insert(h);
+        }
+        if checkpoint.meta.format >= CLAIMS_FORMAT {
+            history.counts_claims_after.get_or_insert(checkpoint.meta.revision.0);
         }
         if checkpoint.meta.pending_jump.is_none() {
             history.ids.extend(checkpoint.meta.history_id);

@@ -337,6 +337,8 @@ pub struct History {
     pub timeline: BTreeMap<u64, Vec<Arc<TimelineEvent>>>,
     /// Since when members keep ended leases (white box).
     pub keeps_ended_since: Option<u64>,
+    /// After this revision, only claims hold a resource (white box).
+    pub counts_claims_after: Option<i64>,
     pub watches: Vec<Watch>,
     pub stamps: Vec<Stamp>,
     /// (start, end, reason).

@@ -101,15 +101,13 @@ pub struct Evidence<'a> {
     deletes: BTreeMap<Option<i64>, Vec<(u64, Vec<&'a KeyRange>)>>,
 }
 
-/// A key that is the oldest one in the queue for a resource from this revision on.
+/// A claim that is the oldest one in the queue for a resource from this revision on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
     pub revision: i64,
     /// The revision that created the key.
     pub token: i64,
     pub lease: LeaseId,
-    /// Whether the lease queues for this resource with it. It may also be a claim for a resource below this one.
-    pub is_claim: bool,
 }
 
 /// What one response says about a lease.
@@ -409,15 +407,14 @@ fn holds(history: &History) -> BTreeMap<&Bytes, Vec<Hold>> {
         let mut holds: Vec<Hold> = Vec::new();
         for (revision, commit) in &history.commits {
             for record in commit.records.iter().filter(|record| range.contains(&record.key)) {
-                if record.is_tombstone() {
+                if record.lease.is_none() || record.key != claim_key(resource, record.lease) {
                     queue.retain(|(_, key), _| **key != record.key);
                 } else {
                     queue.insert((record.create.0, &record.key), record.lease);
                 }
             }
-            if let Some(((token, key), lease)) = queue.first_key_value() {
-                let is_claim = **key == claim_key(resource, *lease);
-                let hold = Hold { revision: *revision, token: *token, lease: *lease, is_claim };
+            if let Some(((token, _), lease)) = queue.first_key_value() {
+                let hold = Hold { revision: *revision, token: *token, lease: *lease };
                 if holds.last().is_none_or(|last| (last.token, last.lease) != (hold.token, hold.lease)) {
                     holds.push(hold);
                 }

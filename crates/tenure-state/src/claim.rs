@@ -1,14 +1,16 @@
 //! Claims: the keys with which leases queue for a resource.
 //!
 //! etcd's clients build locks and elections from keys such as `locks/orders/694d81b2a1c3f05e`: the resource, then the ID of the lease. The
-//! oldest key below the resource holds it. Tenure uses the same keys, so all clients share one queue.
+//! oldest claim holds the resource. Tenure uses the same keys, so all clients share one queue.
 
+use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
+use crate::record::Record;
 
 /// The longest ID in the name of a claim: a sign and 16 digits.
 pub(crate) const NAME_LEN_MAX: usize = 17;
@@ -37,31 +39,35 @@ fn resource_in(key: &[u8], lease: LeaseId) -> Option<&[u8]> {
     (!resource.is_empty()).then_some(resource)
 }
 
-/// All keys that queue for `resource`. As for etcd's clients, any key below the resource counts.
+/// The resource that a key holds or waits for. Besides our claims, these are the keys of two recipes for etcd: `NAME/LEASE` with a
+/// decimal ID (the elections of Node's `etcd3`), and `NAME/read/TIME` or `NAME/write/TIME` (Go's `RWMutex`).
+pub fn waits_for(key: &[u8], lease: LeaseId) -> Option<&[u8]> {
+    if lease.is_none() {
+        return None;
+    }
+    resource_in(key, lease).or_else(|| {
+        let slash = key.iter().rposition(|byte| *byte == b'/')?;
+        let (above, name) = (&key[..slash], &key[slash + 1..]);
+        let is_time = name.len() == 19 && name.iter().all(u8::is_ascii_digit);
+        let of_rw_mutex = above.strip_suffix(b"/read").or_else(|| above.strip_suffix(b"/write"));
+        of_rw_mutex.filter(|_| is_time).or_else(|| (name == lease.0.to_string().as_bytes()).then_some(above))
+    })
+}
+
+/// Whether a key holds `resource` or waits for it. Data below the name does not, and neither do the claims on longer names.
+pub fn is_in_queue(resource: &[u8], record: &Record) -> bool {
+    waits_for(&record.key, record.lease) == Some(resource)
+}
+
+/// The keys below `resource`, which include its queue. etcd's Lock and Election services wait for all of them.
 pub fn queue_of(resource: &[u8]) -> KeyRange {
     let with = |last: u8| [resource, &[last]].concat().into();
     KeyRange::Span { start: with(b'/'), end: with(b'/' + 1) }
 }
 
-/// The resources of a sorted set whose queues contain `key`, longest first. `last_up_to` gets a prefix of the key, and returns the
-/// greatest resource up to it. The cost depends on the resources, and not on the number of slashes in the key.
-pub fn resources_above<'a>(
-    key: &[u8],
-    last_up_to: impl Fn(&[u8]) -> Option<&'a Bytes>,
-) -> impl Iterator<Item = &'a Bytes> {
-    // Resources that are still to be found are shorter than this.
-    let mut len = key.len();
-    core::iter::from_fn(move || {
-        loop {
-            let probe = &key[..key[..len].iter().rposition(|byte| *byte == b'/')?];
-            let resource = last_up_to(probe)?;
-            if resource == probe {
-                len = probe.len();
-                return Some(resource);
-            }
-            len = 1 + resource.iter().zip(probe).take_while(|(a, b)| a == b).count();
-        }
-    })
+/// The resources in whose queues `key` can be, whatever its lease.
+pub fn resources_above(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (0..key.len()).rev().filter(|at| key[*at] == b'/').take(2).map(|slash| &key[..slash])
 }
 
 /// Sorts leases like the names of their claims on one resource. Claims that were created together queue in this order.
@@ -145,19 +151,24 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_in_the_queues_of_all_resources_above_it() {
-        use alloc::collections::BTreeSet;
-        use core::ops::Bound::{Included, Unbounded};
-
-        let names = ["/", "a", "a-", "a/", "a/b", "a/b/c", "a/bb", "a/c", "b"];
-        for chosen in 0..1 << names.len() {
-            let resources = (0..).zip(names).filter(|(bit, _)| chosen >> bit & 1 == 1);
-            let resources: BTreeSet<Bytes> = resources.map(|(_, name)| name.into()).collect();
-            let last_up_to = |end: &[u8]| resources.range::<[u8], _>((Unbounded, Included(end))).next_back();
-            for key in ["", "//", "a", "a/", "a//1", "a/b/c/1", "a/bb/1", "a/bc/1", "a-/b/1", "c/1"] {
-                let expected = resources.iter().rev().filter(|name| queue_of(name).contains(key.as_bytes()));
-                assert!(resources_above(key.as_bytes(), last_up_to).eq(expected), "{key} in {resources:?}");
-            }
+    fn only_the_keys_of_locks_wait_for_a_resource() {
+        for (key, lease, resource) in [
+            ("a/2a", 42, Some("a")),
+            ("a/b/2a", 42, Some("a/b")),
+            ("a/42", 42, Some("a")),
+            ("a/read/1766505600000000000", 42, Some("a")),
+            ("a/write/1766505600000000000", 42, Some("a")),
+            ("a/read/2a", 42, Some("a/read")),
+            ("a/write/1766505600000000000", 0, None),
+            ("a/1766505600000000000", 42, None),
+            ("a/17", 42, None),
+            ("a/2a", 0, None),
+            ("a/0", 0, None),
+            ("42", 42, None),
+        ] {
+            let found = waits_for(key.as_bytes(), LeaseId(lease));
+            assert_eq!(found, resource.map(str::as_bytes), "{key}");
+            assert!(found.is_none_or(|found| resources_above(key.as_bytes()).any(|above| above == found)));
         }
     }
 

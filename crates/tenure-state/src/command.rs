@@ -124,6 +124,8 @@ pub const HISTORY_FORMAT: u32 = 10;
 pub const TIMELINE_FORMAT: u32 = 11;
 /// The format of entries since which members know [`Write::Enqueue`].
 pub const ENQUEUE_FORMAT: u32 = 12;
+/// The format of entries since which only [claims](crate::claim::waits_for) hold a resource, and not all keys below it.
+pub const CLAIMS_FORMAT: u32 = 13;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {

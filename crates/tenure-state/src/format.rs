@@ -2,11 +2,18 @@
 
 use crate::State;
 use crate::applied::Reply;
-use crate::command::{HISTORY_FORMAT, LEASES_FORMAT, TIMELINE_FORMAT};
+use crate::claim::is_in_queue;
+use crate::command::{CLAIMS_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, TIMELINE_FORMAT};
 use crate::ids::{HistoryId, Nanos};
+use crate::record::Record;
 use crate::write::Draft;
 
 impl State {
+    /// Whether a key below `resource` holds it or waits for it, for the result of an entry. In older formats, every such key does.
+    pub(crate) fn blocks(&self, resource: &[u8], record: &Record) -> bool {
+        self.format < CLAIMS_FORMAT || is_in_queue(resource, record)
+    }
+
     /// `None` if it needs another turn.
     pub(crate) fn use_format(
         &mut self,

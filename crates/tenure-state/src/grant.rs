@@ -103,12 +103,15 @@ impl State {
         Ok(Granted { id, ttl, existed: false })
     }
 
-    /// Whether any key queues for a resource, including those that this entry wrote.
-    fn is_held(&self, resource: &[u8], draft: &Draft) -> bool {
+    /// Whether a key queues for a resource, including those that this entry wrote.
+    fn is_held(&self, resource: &[u8], draft: &mut Draft) -> bool {
         if self.bugs.has(Bug::HeldCountsAsFree) {
             return false;
         }
-        self.mvcc.keys_in(&queue_of(resource), None, draft.revision()).any(|(_, record)| record.is_some())
+        self.mvcc.keys_in(&queue_of(resource), None, draft.revision()).any(|(_, record)| {
+            draft.effort.spend(1);
+            record.is_some_and(|record| self.blocks(resource, record))
+        })
     }
 }
 

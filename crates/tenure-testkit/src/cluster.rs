@@ -103,10 +103,8 @@ impl TestCluster {
     }
 
     /// Starts a gRPC proxy that sends each call to the next member, even to a failed one. It removes these headers from requests.
-    /// If there are any, it lacks `Calls.Multiplex`, as etcd's proxy does. Otherwise, the headers could pass inside a stream.
     pub fn proxy(&self, host: &str, dropped_headers: &'static [&'static str]) {
-        let route = if dropped_headers.is_empty() { MultiplexRoute::Passes } else { MultiplexRoute::Missing };
-        self.proxy_with(host, dropped_headers, route);
+        self.proxy_with(host, dropped_headers, MultiplexRoute::Passes);
     }
 
     /// Like [`TestCluster::proxy`], with a choice of what happens to streams of calls.

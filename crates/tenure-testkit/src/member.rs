@@ -71,7 +71,7 @@ impl Member {
         while server.wait_to_serve(self.config.initial_cluster.len() == 1).await.is_err() {}
         while let Some((host, connection)) = connections.recv().await {
             self.connection_count.set(self.connection_count.get() + 1);
-            let answer = server.service(self.network.address(&host));
+            let (connection, answer) = server.accept(connection, self.network.address(&host));
             let streams = self.network.streams.clone();
             let service = service_fn(move |request| {
                 let path = request.uri().path().to_owned();

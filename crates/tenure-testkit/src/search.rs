@@ -24,13 +24,8 @@ use crate::network::grpc_proxy::MultiplexRoute;
 /// How often the faults change in a run.
 const STEP_COUNT: usize = 12;
 
-const MULTIPLEX_ROUTES: [MultiplexRoute; 5] = [
-    MultiplexRoute::Passes,
-    MultiplexRoute::NamesProxy,
-    MultiplexRoute::Missing,
-    MultiplexRoute::Silent,
-    MultiplexRoute::LimitsBytes(1000),
-];
+const MULTIPLEX_ROUTES: [MultiplexRoute; 3] =
+    [MultiplexRoute::Passes, MultiplexRoute::Missing, MultiplexRoute::Silent];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum RecipeName {

@@ -168,9 +168,7 @@ impl Driver {
             "held" => return Ok(json!({"held": self.locks.is_held(&name)})),
             "put" => {
                 let txn = Txn::new().held(&self.locks.top(&name)).then(Put::new(text("key"), text("value")));
-                if !self.client.txn(txn).await?.succeeded {
-                    return Err(Failure("lost", "the guard failed".to_owned()));
-                }
+                self.client.txn(txn).await?;
             }
             "observe" => {
                 let mut observer = self.client.observe(name.clone());
@@ -378,8 +376,8 @@ async fn increment(client: &Client, lock: &Lock, key: &str) -> Result<(), Client
         sleep(Duration::from_millis(10)).await;
         let outcome =
             match client.txn(Txn::new().held(lock).then(Put::new(key.to_owned(), value.to_string()))).await {
-                Ok(response) if response.succeeded => "applied",
-                Ok(_) | Err(ClientError::TooLate { .. }) => "refused",
+                Ok(_) => "applied",
+                Err(ClientError::LockLost { .. } | ClientError::TooLate { .. }) => "refused",
                 Err(_) => "unknown",
             };
         print("increment", json!({"token": token, "value": value, "outcome": outcome}));
@@ -395,6 +393,7 @@ impl From<ClientError> for Failure {
         let message = error.to_string();
         let kind = match error {
             ClientError::TooLate { .. } | ClientError::LockLost { .. } => "lost",
+            ClientError::Invalid { .. } => "invalid",
             _ if error.is_lease_not_found() => "lost",
             _ if error.is_permission_denied() || error.reason() == Some(Reason::LoginFailed) => "permission",
             _ if error.reason() == Some(Reason::LocksWait) => "timeout",

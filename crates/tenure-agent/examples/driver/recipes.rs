@@ -26,7 +26,7 @@ pub struct Recipes {
     client: Client,
     services: Services,
     /// By namespace.
-    stores: HashMap<Option<String>, WebSessions>,
+    stores: HashMap<String, WebSessions>,
     registrations: HashMap<String, Registration>,
     lists: HashMap<String, Follower>,
     readers: HashMap<String, Reader>,
@@ -108,14 +108,13 @@ impl Recipes {
     }
 
     fn store(&mut self, command: &Value) -> Result<&WebSessions, Failure> {
-        let namespace = command["namespace"].as_str();
-        Ok(match self.stores.entry(namespace.map(str::to_owned)) {
+        let namespace = command["namespace"].as_str().unwrap_or("drivers");
+        Ok(match self.stores.entry(namespace.to_owned()) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(match namespace {
-                Some(namespace) => WebSessions::with_namespace(self.client.clone(), namespace)
-                    .map_err(|error| Failure("invalid", error.to_string()))?,
-                None => WebSessions::new(self.client.clone()),
-            }),
+            Entry::Vacant(new) => {
+                let store = WebSessions::with_namespace(self.client.clone(), namespace);
+                new.insert(store.map_err(|error| Failure("invalid", error.to_string()))?)
+            }
         })
     }
 }

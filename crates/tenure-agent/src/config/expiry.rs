@@ -1,4 +1,4 @@
-//! Records when the overrides of a configuration set end, so that the agent can end them while the cluster is unreachable.
+//! Records when the overrides of a configuration set end, so that a reader can end them while the cluster is unreachable.
 
 use std::{
     collections::{BTreeSet, HashMap},

@@ -20,7 +20,8 @@ use tokio::{
 use super::{
     Complete, ConfigError, ConfigSet, Document, Order,
     complete::Created,
-    document::{marked, stored_order},
+    copy_file,
+    document::stored_order,
     expiry::Expiry,
     items::{Items, get},
     keys::{overrides_key, set_key},
@@ -58,7 +59,7 @@ pub struct Latest {
     behind: Option<(SystemTime, String)>,
     /// When the cluster last confirmed it, on a clock that cannot be set back.
     pub(crate) confirmed_at: Instant,
-    /// Only for [`ConfigSet::mirror`].
+    /// `None` if no override has an end.
     pub(crate) expiry: Option<Arc<Expiry>>,
     /// Whether it comes from the agent's saved copy.
     #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the agent needs it"))]
@@ -175,20 +176,29 @@ impl Drop for Reader {
 }
 
 impl ConfigSet {
-    /// Follows the set. Changes arrive at once, and always as a complete set.
+    /// Follows the set. Changes arrive at once, and always as a complete set. Overrides also end while the cluster is unreachable.
     ///
     /// With `copy`, the last version is saved in this file. If the cluster is unreachable, the program can start with it.
     pub async fn follow(&self, copy: Option<&Path>) -> Result<Reader, ConfigError> {
-        let latest = match (self.read_ordered().await, copy) {
-            (Ok((complete, order)), _) => Latest::ordered(&complete, order),
+        let read = async {
+            let (complete, order, created) =
+                Complete::read_with_created(&self.client, vec![self.name.clone()]).await?;
+            let expiry = Expiry::read(&self.client, &complete, &created).await?.map(Arc::new);
+            Ok(Latest { expiry, ..Latest::ordered(&complete, order) })
+        };
+        let latest = match (read.await, copy) {
+            (Ok(latest), _) => latest,
             (Err(error @ (ConfigError::Client(_) | ConfigError::ParentDenied { .. })), Some(file)) => {
-                let Ok((Document { items, order }, since)) = load(file) else { return Err(error) };
-                Latest {
+                let Ok((Document { items, order }, expiry, since)) = load(file) else { return Err(error) };
+                let mut latest = Latest {
                     items: Arc::new(items),
                     order,
+                    expiry: expiry.map(Arc::new),
                     behind: Some((since, error.to_string())),
                     ..Latest::missing(0)
-                }
+                };
+                latest.end_overrides();
+                latest
             }
             (Err(error), _) => return Err(error),
         };
@@ -196,8 +206,7 @@ impl ConfigSet {
         Ok(self.start_following(latest, copy, None))
     }
 
-    /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items. Overrides
-    /// also end while the cluster is unreachable.
+    /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items.
     #[cfg(feature = "serve")]
     pub(crate) async fn mirror(&self) -> Result<Reader, ConfigError> {
         let mut last_change = LastChange::default();
@@ -351,9 +360,6 @@ impl Follower {
         complete: &Complete,
         created: &Created,
     ) -> Result<Option<Arc<Expiry>>, ConfigError> {
-        if self.mirror.is_none() {
-            return Ok(None);
-        }
         Ok(Expiry::read(&self.set.client, complete, created).await?.map(Arc::new))
     }
 
@@ -380,7 +386,7 @@ impl Follower {
         let is_new = old.behind.is_some()
             || !old.has_same_content(&latest)
             || self.mirror.is_some() && is_other_read && !is_still_missing;
-        if is_new {
+        if is_new || old.expiry.as_ref().map(Arc::as_ptr) != latest.expiry.as_ref().map(Arc::as_ptr) {
             save(self.copy.as_deref(), &latest).await;
         }
         self.latest.send_if_modified(|old| {
@@ -432,7 +438,7 @@ impl Follower {
         let latest = self.latest.borrow().clone();
         let wanted = latest.order.apply(&*latest.items);
         if !load(file)
-            .is_ok_and(|(saved, _)| saved.items == *latest.items && !saved.ordered().reorders(&wanted))
+            .is_ok_and(|(saved, ..)| saved.items == *latest.items && !saved.ordered().reorders(&wanted))
         {
             save(Some(file), &latest).await;
         }
@@ -482,8 +488,9 @@ fn is_denial(error: &ConfigError) -> bool {
     }
 }
 
-fn load(file: &Path) -> io::Result<(Document, SystemTime)> {
-    Ok((Document::decode(&fs::read(file)?)?, fs::metadata(file)?.modified()?))
+fn load(file: &Path) -> io::Result<(Document, Option<Expiry>, SystemTime)> {
+    let (document, expiry) = copy_file::decode(&fs::read(file)?)?;
+    Ok((document, expiry, fs::metadata(file)?.modified()?))
 }
 
 /// Saves the copy on another thread, because an fsync must not delay the program's other tasks, such as renewals.
@@ -491,9 +498,9 @@ async fn save(copy: Option<&Path>, latest: &Latest) {
     // The date of the file is the age of the copy, so items that may be outdated are not saved.
     let Some(file) = copy.filter(|_| latest.behind.is_none()) else { return };
     let path = file.to_owned();
-    let Latest { items, order, .. } = latest.clone();
+    let Latest { items, order, expiry, .. } = latest.clone();
     let saved = spawn_blocking(move || {
-        atomic_file::replace(&path, &marked(serde_json::to_vec_pretty(&order.apply(&*items))?, &order))
+        atomic_file::replace(&path, &copy_file::encode(&items, &order, expiry.as_deref())?)
     });
     if let Err(error) = saved.await.unwrap_or_else(|error| Err(error.into())) {
         tracing::warn!(%error, file = %file.display(), "cannot save the copy of the configuration");

@@ -93,7 +93,7 @@ impl Job {
         };
         let reporter = Reporter::new();
         let mut job = Job {
-            client: client.with_write_ids(),
+            client: client.clone(),
             name: name.to_owned(),
             schedule,
             missed,

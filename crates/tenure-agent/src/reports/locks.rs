@@ -155,7 +155,7 @@ async fn without_holder(client: &Client, name: &Bytes) -> ReportError {
     }
 }
 
-/// Whether a key in the queue of a lock is a claim. Other keys belong to programs that do not use the name as a lock.
+/// Whether a key in the queue of a lock is a claim. Other keys belong to other recipes for etcd, such as Go's `RWMutex`.
 pub fn is_claim(name: &[u8], key: &KeyValue) -> bool {
     key.key == claim_key(name, LeaseId(key.lease))
 }

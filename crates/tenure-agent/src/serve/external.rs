@@ -145,7 +145,7 @@ async fn write(agent: &Context, node: &str, edit: Edit<'_>) -> Result<Outcome> {
             },
             _ => None,
         };
-        let mut draft = Draft::read(agent.client.with_write_ids(), node).await?;
+        let mut draft = Draft::read(agent.client.clone(), node).await?;
         let owner = match draft.owner {
             Owner::Nobody | Owner::FailedAgent => draft.owner.max(unlisted_owner(agent, node).await?),
             owner => owner,

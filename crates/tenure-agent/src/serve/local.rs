@@ -112,7 +112,7 @@ impl Local {
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
             admission: Admission::new(&services),
-            client: client.with_write_ids(),
+            client: client.clone(),
             services,
             dir: Arc::new(dir),
             files: settings.service_files.clone(),

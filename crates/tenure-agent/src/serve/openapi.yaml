@@ -29,8 +29,8 @@ info:
     never logs tokens, and sets no cookies. It refuses requests whose `Origin` is not its own. Only `session/check` ignores
     `Origin` and `Host`, because proxies forward them.
 
-    Use the routes for web sessions below `/api/v1/namespaces/{namespace}/`. The same routes directly below `/api/v1/` serve sessions
-    without a namespace. All applications that use these share their logins.
+    The routes for web sessions are below `/api/v1/namespaces/{namespace}/`. Those below `/api/v1/sessions` only list and end the sessions
+    that older programs have stored without a namespace.
 
     The agent keeps copies of all services, and of the configuration sets that callers have asked for. Changes that it accepts during an
     outage appear in its copy only after the cluster has them. If the agent's user cannot read all services, the agent watches only those
@@ -636,7 +636,7 @@ paths:
         required: true
         description: The application. A session's token is valid only in its namespace.
         schema: {type: string, pattern: "^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$", example: shop}
-    post: &createWebSession
+    post:
       summary: Create a web session. Its token is returned only on creation and on rotation.
       x-needs: Sessions
       requestBody:
@@ -669,14 +669,14 @@ paths:
       responses: *object
   /api/v1/namespaces/{namespace}/session:
     parameters: *inNamespace
-    get: &readWebSession
+    get:
       summary: Read the session identified by the request's session token
       description: If the session has ended, this route and the others for one session return 401.
       x-needs: Sessions
       security: &withSession [{token: [], session: []}, {token: [], cookie: []}, {session: []}, {cookie: []}]
       parameters: [{name: touch, in: query, schema: {type: boolean}, description: Also restart its idle timeout.}]
       responses: &session {"200": {$ref: "#/components/responses/Session"}, default: {$ref: "#/components/responses/Error"}}
-    patch: &changeWebSession
+    patch:
       summary: Change the session. `data` is a JSON merge patch.
       x-needs: Sessions
       security: *withSession
@@ -685,14 +685,14 @@ paths:
           application/json:
             schema: {type: object, properties: {user: *user, data: {type: object}, idle: {$ref: "#/components/schemas/Duration"}}}
       responses: *session
-    delete: &endWebSession
+    delete:
       summary: End the session
       x-needs: Sessions
       security: *withSession
       responses: *object
   /api/v1/namespaces/{namespace}/session/rotate:
     parameters: *inNamespace
-    post: &rotateWebSession
+    post:
       summary: Give the session a new token. Checks on other agents refuse the old one within a second.
       x-needs: Sessions
       security: *withSession
@@ -718,7 +718,7 @@ paths:
   /api/v1/namespaces/{namespace}/session/check/{ignored}:
     parameters:
       - *sessionNamespace
-      - &ignored
+      -
         name: ignored
         in: path
         required: true
@@ -727,22 +727,10 @@ paths:
     get: *checkWebSession
 
   /api/v1/sessions:
-    post: *createWebSession
     get: *listWebSessions
     delete: *endWebSessions
   /api/v1/sessions/{id}:
     delete: *endWebSessionById
-  /api/v1/session:
-    get: *readWebSession
-    patch: *changeWebSession
-    delete: *endWebSession
-  /api/v1/session/rotate:
-    post: *rotateWebSession
-  /api/v1/session/check:
-    get: *checkWebSession
-  /api/v1/session/check/{ignored}:
-    parameters: [*ignored]
-    get: *checkWebSession
 
   /api/v1/services:
     get:

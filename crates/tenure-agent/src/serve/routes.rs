@@ -143,21 +143,13 @@ routes! {
     DELETE "/api/v1/namespaces/{namespace}/session"         Sessions      api::sessions::end;
     POST   "/api/v1/namespaces/{namespace}/session/rotate"  Sessions      api::sessions::rotate;
 
-    POST   "/api/v1/sessions"                             Sessions      api::sessions::create;
     GET    "/api/v1/sessions"                             Sessions      api::sessions::list;
     DELETE "/api/v1/sessions"                             Sessions      api::sessions::end_all;
     DELETE "/api/v1/sessions/{id}"                        Sessions      api::sessions::end_by_id;
-    GET    "/api/v1/session"                              Sessions      api::sessions::read;
-    PATCH  "/api/v1/session"                              Sessions      api::sessions::change;
-    DELETE "/api/v1/session"                              Sessions      api::sessions::end;
-    POST   "/api/v1/session/rotate"                       Sessions      api::sessions::rotate;
 
     GET    "/api/v1/namespaces/{namespace}/session/check"              SessionToken  api::sessions::check;
     GET    "/api/v1/namespaces/{namespace}/session/check/"             SessionToken  api::sessions::check;
     GET    "/api/v1/namespaces/{namespace}/session/check/{*ignored}"   SessionToken  api::sessions::check;
-    GET    "/api/v1/session/check"                                     SessionToken  api::sessions::check;
-    GET    "/api/v1/session/check/"                                    SessionToken  api::sessions::check;
-    GET    "/api/v1/session/check/{*ignored}"                          SessionToken  api::sessions::check;
 
     GET    "/api/v1/services"                             Find          api::services::list;
     GET    "/api/v1/services/{service}"                   Find          api::services::instances;

@@ -26,8 +26,7 @@ impl WebSessions {
     }
 
     /// Starts a [strict](tenure_client::CacheOptions::strict) cache of at most `bytes_max`: when a logout returns, the cache no longer has
-    /// the session. The prefix `/web-sessions/NS/sessions/` must [allow](tenure_client::Client::allow_caches) that. Without a namespace,
-    /// the prefix is `/sessions/`.
+    /// the session. The prefix `/web-sessions/NS/sessions/` must [allow](tenure_client::Client::allow_caches) that.
     pub async fn cached_strictly(
         &self,
         holder: impl Into<String>,

@@ -19,12 +19,7 @@ pub fn namespace_key_range(namespace: &str) -> Result<KeyRange, WebSessionError>
     Ok(KeyRange::prefix(Keys::of(namespace)?.root + "/"))
 }
 
-/// The keys for which users of web sessions without a namespace need permissions.
-pub fn key_ranges() -> Vec<KeyRange> {
-    [SESSIONS, BY_USER].map(KeyRange::prefix).into()
-}
-
-/// The keys of one namespace. The default is for sessions without a namespace.
+/// The keys of one namespace. The default is for the sessions that older programs have stored without one.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Keys {
     root: String,
@@ -45,6 +40,13 @@ impl Keys {
 
     pub(super) fn namespace(&self) -> Option<&str> {
         self.root.strip_prefix(NAMESPACES)
+    }
+
+    pub(super) fn require_namespace(&self) -> Result<(), WebSessionError> {
+        let missing = || {
+            WebSessionError::Invalid("sessions without a namespace can only be listed and ended".to_owned())
+        };
+        self.namespace().map(drop).ok_or_else(missing)
     }
 
     /// The prefix of all sessions, without the index.

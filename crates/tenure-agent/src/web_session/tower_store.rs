@@ -49,10 +49,33 @@ pub struct TowerStore {
     user: Option<String>,
 }
 
+/// A [`TowerStore`] that does not know yet where the application stores its user.
+#[derive(Debug, Clone)]
+#[must_use = "call `user_in` or `without_users`"]
+pub struct TowerStoreBuilder(TowerStore);
+
+impl TowerStoreBuilder {
+    /// The entry of the data that identifies the user, a string or a number. With it, sessions can be listed and ended by user.
+    pub fn user_in(self, entry: impl Into<String>) -> TowerStore {
+        TowerStore { user: Some(entry.into()), ..self.0 }
+    }
+
+    /// For an application without logins. [`WebSessions::end_all`] finds none of its sessions.
+    pub fn without_users(self) -> TowerStore {
+        self.0
+    }
+
+    /// The same as [`TowerStore::lifetime`].
+    pub fn lifetime(self, lifetime: Duration) -> TowerStoreBuilder {
+        TowerStoreBuilder(self.0.lifetime(lifetime))
+    }
+}
+
 impl TowerStore {
-    /// Creates a store whose sessions have no maximum lifetime, and are not indexed by user.
-    pub fn new(sessions: WebSessions) -> TowerStore {
-        TowerStore { sessions, lifetime: None, user: None }
+    /// Prepares a store whose sessions have no maximum lifetime.
+    #[expect(clippy::new_ret_no_self, reason = "a store that misses its users could not sign them out")]
+    pub fn new(sessions: WebSessions) -> TowerStoreBuilder {
+        TowerStoreBuilder(TowerStore { sessions, lifetime: None, user: None })
     }
 
     /// Sessions end after this time even if they are in use. It starts again when the application calls `cycle_id`.
@@ -61,17 +84,17 @@ impl TowerStore {
         self
     }
 
-    /// The entry of the data that identifies the user, a string or a number. With it, sessions can be listed and ended by user.
-    pub fn user_in(mut self, entry: impl Into<String>) -> TowerStore {
-        self.user = Some(entry.into());
-        self
-    }
-
     fn content(&self, data: Map<String, Value>, idle: Duration) -> Result<Content, WebSessionError> {
-        let user = match self.user.as_ref().and_then(|entry| data.get(entry)) {
-            Some(Value::String(user)) => user.clone(),
-            Some(Value::Number(user)) => user.to_string(),
-            _ => String::new(),
+        self.sessions.keys.require_namespace()?;
+        let user = match self.user.as_ref().and_then(|entry| data.get_key_value(entry)) {
+            Some((_, Value::String(user))) => user.clone(),
+            Some((_, Value::Number(user))) => user.to_string(),
+            Some((_, Value::Null)) | None => String::new(),
+            Some((entry, _)) => {
+                return Err(WebSessionError::Invalid(format!(
+                    "the entry {entry:?} identifies the user, so it must be a string or a number"
+                )));
+            }
         };
         let content = Content { user, idle, data };
         content.check().map(|()| content)
@@ -190,11 +213,21 @@ impl SessionStore for TowerStore {
     }
 
     async fn load(&self, id: &Id) -> session_store::Result<Option<Record>> {
-        self.record(*id).await.map_err(store_error)
+        match self.record(*id).await {
+            // Otherwise, the visitor could not even sign in again.
+            Err(error @ WebSessionError::Damaged { .. }) => {
+                tracing::warn!(%error, "a damaged web session counts as missing");
+                Ok(None)
+            }
+            record => record.map_err(store_error),
+        }
     }
 
     async fn delete(&self, id: &Id) -> session_store::Result<()> {
-        self.sessions.end(session_id(id)).await.map(drop).map_err(store_error)
+        match self.sessions.end(session_id(id)).await {
+            Ok(_) | Err(WebSessionError::Damaged { .. }) => Ok(()),
+            Err(error) => Err(store_error(error)),
+        }
     }
 }
 

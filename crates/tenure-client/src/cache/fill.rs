@@ -95,7 +95,7 @@ impl Cache {
         E: From<ClientError>,
         F: Future<Output = Result<V, E>>,
     {
-        let client = self.0.mirror.client.with_write_ids();
+        let client = &self.0.mirror.client;
         // Dropping the session deletes the mark, unless the result has replaced it.
         let session = client.session("cache").ttl(FILLER_TTL).forget().open().await?;
         let mark = Txn::new()

@@ -42,7 +42,7 @@ use crate::clock::Moment;
 
 pub(super) use self::{backoff::Backoff, multiplexer::Multiplexer, stream::STREAM_SILENCE_MAX};
 
-/// Larger requests gain little from a stream, and would soon use it up.
+/// Larger requests gain little from a stream.
 const MULTIPLEXED_BYTES_MAX: usize = 4 << 10;
 
 /// What this client supports; see [`capabilities`]. Each renewal through `tenure.v1` must therefore check the field `refused` of its response.
@@ -63,8 +63,6 @@ pub(crate) struct CallChannel {
     pub(super) activity: Option<Arc<Activity>>,
     /// Another attempt of this call may have been applied, or may be applied later.
     pub(crate) is_repeat: bool,
-    /// The call is sent again if its outcome is unknown.
-    pub(super) is_repeatable: bool,
     /// Only an attempt that may be multiplexed has it.
     pub(super) multiplexer: Option<Arc<Multiplexer>>,
 }
@@ -88,7 +86,6 @@ impl CallChannel {
             write_id: None,
             activity: None,
             is_repeat: false,
-            is_repeatable: true,
             multiplexer: None,
         }
     }
@@ -173,7 +170,7 @@ impl CallChannel {
             wait_for,
         };
         let size = call.encoded_len() + CALL_OVERHEAD_BYTES;
-        let new = NewCall { call, size, is_repeatable: self.is_repeatable, activity: self.activity.clone() };
+        let new = NewCall { call, size, activity: self.activity.clone() };
         (size <= multiplex::MESSAGE_BYTES_MAX).then_some(new)
     }
 

@@ -63,6 +63,7 @@ impl Endpoint {
             .connect_timeout(dial_timeout)
             .tcp_nodelay(true)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .http2_max_header_list_size(tenure_proto::multiplex::DIRECT_HEADER_LIST_BYTES)
             // Each frame that crosses a cancellation would count, for the whole life of the connection.
             .http2_max_local_error_reset_streams(None);
         if let Some(origin) = origin {

@@ -41,7 +41,7 @@ impl Rules {
         Rules { repeat: Repeat::Idempotent, is_hedged: true, wants_id: false, wait_ms: 0 };
     /// For a read that takes long on a healthy member.
     pub(crate) const LONG_READ: Rules = Rules::long_poll(0);
-    pub(crate) const WRITE_WITH_ID: Rules = Repeat::Never.with_id_if(true);
+    pub(crate) const WRITE_WITH_ID: Rules = Repeat::Never.with_id();
 
     /// For a read that waits at the member until something happens.
     pub(crate) const fn long_poll(wait_ms: u32) -> Rules {
@@ -50,8 +50,8 @@ impl Rules {
 }
 
 impl Repeat {
-    pub(crate) const fn with_id_if(self, wants_id: bool) -> Rules {
-        Rules { repeat: self, is_hedged: false, wants_id, wait_ms: 0 }
+    pub(crate) const fn with_id(self) -> Rules {
+        Rules { repeat: self, is_hedged: false, wants_id: true, wait_ms: 0 }
     }
 }
 

@@ -190,7 +190,6 @@ impl Call<'_> {
         channel.is_release = client.is_for_releases;
         channel.write_id.clone_from(&self.id);
         channel.activity = Some(Arc::clone(&activity));
-        channel.is_repeatable = self.rules.repeat != Repeat::Never || self.id.is_some();
         let mut attempt = || {
             let mut channel = channel.clone();
             channel.is_repeat = self.lost_at.is_some() || self.sent_count > 0;

@@ -70,7 +70,8 @@ async fn keep_releasing(client: Client, ids: Vec<LeaseId>, reason: String, until
     let mut pause = RETRY_PAUSE_MIN;
     while let Err(error) = release(&client, &ids, &reason).await {
         log!(debug, %error, leases = ids.len(), "release failed");
-        if !may_succeed_later(&error) || Moment::now() >= until {
+        // Leases gain time in an outage, so only an answer shows that their time is over.
+        if !may_succeed_later(&error) || (!error.is_transient() && Moment::now() >= until) {
             return;
         }
         time::sleep(pause).await;

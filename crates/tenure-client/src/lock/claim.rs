@@ -26,6 +26,7 @@ use crate::{
     error::{ClientError, Reason},
     kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
     lease::LeaseId,
+    panics::log,
     renew::loss::Loss,
     watch::{Notice, Watch},
 };
@@ -276,10 +277,13 @@ impl Claim {
         self.if_claim_exists(self.keys().fold(Txn::new(), |txn, key| txn.then(put(key)))).await.map(drop)
     }
 
-    /// Fails unless this claim exists now. A transaction without a read would be serializable, so its result could be out of date.
+    /// Fails unless this claim exists now. A key that was overwritten without its lease is no longer a claim.
     pub(crate) async fn confirm(&self) -> Result<TxnResponse, Failure> {
+        // A transaction without a read would be serializable, so its result could be out of date.
         let own = Get::key(claim_key(&self.names[0], self.lease())).count_only();
-        self.if_claim_exists(Txn::new().then(own)).await
+        let txn =
+            self.keys().fold(Txn::new(), |txn, key| txn.when(Compare::lease(key).equal(self.lease().0)));
+        self.if_claim_exists(txn.then(own)).await
     }
 
     /// Executes a transaction if this claim exists.
@@ -334,7 +338,10 @@ impl Claim {
         tokio::select! {
             biased;
             loss = self.session.lost() => loss,
-            () = self.gone() => Loss::Unclaimed { id: self.session.id() },
+            () = self.gone() => {
+                log!(warn, names = ?self.names, token = self.token, "a lock was lost, because its key was deleted");
+                Loss::Unclaimed { id: self.session.id() }
+            }
         }
     }
 

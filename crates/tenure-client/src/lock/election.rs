@@ -37,15 +37,20 @@ impl LockRequest {
     /// If renewals are not answered, the future of the work is dropped while a third of the TTL is left, so before anyone else can hold the
     /// lock. This needs work that awaits: blocking code cannot be stopped. If someone deletes the key of the lock, the work is stopped as
     /// soon as the client learns of it. If it learns of it only at the release, the result is also [`LockError::Lost`].
+    ///
+    /// If the caller is itself the work of this lock and session, this [re-enters](LockRequest::reenter) the lock.
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Lock) -> T) -> Result<T, LockError> {
-        let lock = self.acquire().await?;
+        let lock = match self.outer_lock() {
+            Some(outer) => Box::pin(self.reenter(&outer)).await?,
+            None => self.acquire().await?,
+        };
         let done = tokio::select! {
             biased;
             loss = lock.lost() => Err(LockError::Lost(loss)),
             () = lock.session().at_risk() => {
                 Err(LockError::Lost(Loss::Unanswered { id: lock.session().id(), last_error: None }))
             }
-            done = scope::under(&lock.0, work(&lock)) => Ok(done),
+            done = scope::under(&lock, work(&lock)) => Ok(done),
         };
         let done = done?;
         match lock.release().await {
@@ -139,6 +144,7 @@ mod tests {
         let kv = |key: &'static str, create_revision| KeyValue {
             key: key.into(),
             create_revision,
+            lease: key[key.len() - 1..].parse().unwrap(),
             ..KeyValue::default()
         };
         let holder = kv("a/1", 5);
@@ -148,7 +154,8 @@ mod tests {
             ("a/b/1", 4, false),
             ("a/1", 5, true),
             ("a/1", 0, true),
-            ("a/0", 4, true),
+            ("a/3", 4, true),
+            ("a/0", 4, false),
         ] {
             assert_eq!(concerns_holder(b"a", Some(&holder), &kv(key, created)), expected, "{key} {created}");
         }

@@ -1,7 +1,7 @@
 //! Leader loops: they run a program's work whenever the process leads an election. A *term* is one period of leadership, and has its own
 //! session.
 
-use std::future;
+use std::{future, time::Duration};
 
 use bytes::Bytes;
 use tokio::{sync::watch, time};
@@ -15,38 +15,24 @@ use crate::{panics::log, renew::loss::Loss};
 impl SessionOptions {
     /// Runs `work` whenever this process leads the election, until `work` returns. `value` identifies the leader to observers.
     ///
-    /// The work is stopped as in [`LockRequest::run`](crate::LockRequest::run). Then this campaigns again with a new session.
-    /// It waits through outages, and fails only if a retry is useless, for example without a permission.
-    /// Dropping the future resigns. So does closing the session of the lock:
-    /// work that has not returned by then is stopped, and the result is [`LockError::Lost`].
+    /// If the session is at risk or the lock is lost, the future of the work is dropped, and this campaigns again with a new session. It
+    /// waits through outages, and fails only if a retry is useless, for example without a permission. If the program closes the session
+    /// of the lock before the work returns, the result is [`LockError::Lost`].
     ///
-    /// Use [`SessionOptions::lead_until`] if the work must finish a step before it stops, or starts tasks or threads.
+    /// The lock is released only if the work returns. Otherwise, its tasks and threads may still run, so the lock expires after the TTL.
+    /// Use [`SessionOptions::lead_until`] to resign at a shutdown, or if the work must finish a step before it stops.
     pub async fn lead<T>(
         self,
         election: impl Into<Bytes>,
         value: impl Into<Bytes>,
         mut work: impl AsyncFnMut(&Lock) -> T,
     ) -> Result<T, LockError> {
-        let election = election.into();
-        let value = value.into();
-        let mut logged = String::new();
-        loop {
-            let led = match self.clone().open().await {
-                Ok(session) => {
-                    logged.clear();
-                    let led = session.lock(election.clone()).value(value.clone()).run(&mut work).await;
-                    if session.is_closed() {
-                        return led;
-                    }
-                    led
-                }
-                Err(error) => Err(error.into()),
-            };
-            match led {
-                Err(error) if ends_only_term(&error) => pause(&election, &error, &mut logged).await,
-                led => return led,
-            }
-        }
+        let work = async move |lock: &Lock, _| work(lock).await;
+        let led = self
+            .close_timeout(Duration::ZERO)
+            .lead_until(election, value, future::pending::<()>(), work)
+            .await?;
+        Ok(led.expect("there is no shutdown"))
     }
 
     /// Like [`SessionOptions::lead`], but it also ends after `shutdown` completes, and it gives the work time to stop.
@@ -142,7 +128,7 @@ impl Candidate {
                     if session.is_closed() {
                         return led;
                     }
-                    close_unless_lost(session).await;
+                    end_term(session).await;
                     led
                 }
                 Err(error) => Err(error.into()),
@@ -178,7 +164,7 @@ impl Candidate {
             biased;
             loss = lock.lost() => return Err(LockError::Lost(loss)),
             () = self.stop_and_time_out(&stop) => return Err(LockError::Lost(Loss::Stopped { id: session.id() })),
-            done = scope::under(&lock.0, work(&lock, stop.clone())) => done,
+            done = scope::under(&lock, work(&lock, stop.clone())) => done,
         };
         term.has_work_returned = true;
         if stop.flag.is_set() && !self.shutdown.is_set() { Err(at_risk) } else { Ok(Some(done)) }
@@ -188,8 +174,10 @@ impl Candidate {
     async fn stop_and_time_out(&self, stop: &StopSignal) {
         self.shutdown.unless_set(stop.wait()).await;
         stop.flag.set();
-        time::sleep(self.options.close_timeout).await;
-        log!(warn, election = ?self.election, "the work did not stop within the close timeout, so its lock will expire");
+        if !self.options.close_timeout.is_zero() {
+            time::sleep(self.options.close_timeout).await;
+        }
+        log!(warn, election = ?self.election, "the work has not returned, so its lock will expire");
     }
 }
 
@@ -208,14 +196,20 @@ impl Drop for Term<'_> {
     }
 }
 
-/// The program may exit after the loop, so this waits for the release.
-async fn close_unless_lost(session: Session) {
+/// The program may exit after the loop, so this waits for the release, unless the session is lost.
+async fn end_term(session: Session) {
     let remaining = session.remaining();
+    // Clones of the session must not keep renewing it if the release fails.
+    session.abandon();
     if !remaining.is_zero() {
-        // Clones of the session must not keep renewing it if the release fails.
-        session.abandon();
         let _ = time::timeout(remaining, session.close()).await;
+        return;
     }
+    // Leases gain time in an outage, so the next term would wait for this one. Work that still runs is covered for the whole TTL.
+    tokio::spawn(async move {
+        time::sleep(session.promised_until().remaining()).await;
+        session.release().await
+    });
 }
 
 /// Whether a new campaign can succeed after this error.

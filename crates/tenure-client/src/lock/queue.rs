@@ -23,8 +23,10 @@ use tenure_proto::{
 
 use crate::{
     channel::Client,
+    claim_key::claim_key,
     error::ClientError,
     kv::{Get, KeyRange, Txn},
+    lease::LeaseId,
 };
 
 /// Values of claims that matter to other waiters.
@@ -96,7 +98,7 @@ fn ephemeral_permits(value: &[u8]) -> Option<usize> {
 /// The holders and waiters of a lock; see [`Client::lock_queue`].
 ///
 /// Each is a key. Its create revision is the fencing token. A key that differs from the [`claim_key`](crate::claim_key()) of its lease
-/// belongs to a program that does not use the name as a lock, and blocks the queue like an exclusive claim.
+/// belongs to another recipe for etcd, and counts as an exclusive claim.
 #[derive(Debug, Clone)]
 pub struct LockQueue {
     lock: Bytes,
@@ -260,8 +262,8 @@ pub fn lock_key_ranges(lock: &[u8]) -> Vec<KeyRange> {
     vec![KeyRange::between(lock.to_vec(), [lock, b"\x01"].concat()), KeyRange::prefix(below(lock))]
 }
 
-/// Finds the oldest key below a lock, which etcd's clients treat as its holder. It can belong to a lock with a longer name:
-/// [`Client::first_holder`] skips those.
+/// Finds the oldest key below a lock, which etcd's clients treat as its holder. It can be data, or belong to a lock with a
+/// longer name: [`Client::first_holder`] skips those.
 pub fn oldest_claim(lock: &[u8]) -> Get {
     by_age(lock, SortOrder::Ascend).limit(1)
 }
@@ -271,14 +273,12 @@ pub(crate) fn by_age(lock: &[u8], order: SortOrder) -> Get {
     Get::prefix(below(lock)).sort(SortTarget::Create, order)
 }
 
-/// Whether a key is in the queue for a lock. The keys of `a/b` are below `a`, but not in its queue.
-///
-/// Unknown keys directly below the name count, because they could be the claims of another client.
+/// Whether a key is in the queue for a lock. Data below the name is not, and neither are the claims of `a/b` in the queue of `a`.
 pub(crate) fn is_in_queue(lock: &[u8], key: &KeyValue) -> bool {
-    let Some(rest) = rest_below(lock, &key.key) else { return false };
-    let is_permits = key.lease == 0 && number::<usize>(key).is_some();
-    let is_of_other_lock = rest.contains(&b'/') || rest.contains(&0) || is_permits;
-    !is_of_other_lock || is_of_rw_mutex(lock, &key.key)
+    // The elections of Node's `etcd3` write the ID in decimal.
+    let is_decimal = || rest_below(lock, &key.key) == Some(key.lease.to_string().as_bytes());
+    key.lease != 0
+        && (key.key == claim_key(lock, LeaseId(key.lease)) || is_of_rw_mutex(lock, &key.key) || is_decimal())
 }
 
 /// Whether a key belongs to `RWMutex` of etcd's Go client: `NAME/read/TIME` or `NAME/write/TIME`, in nanoseconds since 1970. Its readers wait
@@ -320,7 +320,6 @@ pub(crate) fn number<N: FromStr>(kv: &KeyValue) -> Option<N> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{claim_key::claim_key, lease::LeaseId};
 
     #[test]
     fn only_keys_of_rw_mutex_are_taken_for_them() {
@@ -334,11 +333,12 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_a_lock_with_a_longer_name_are_not_in_the_queue() {
+    fn only_claims_on_the_name_itself_are_in_the_queue() {
         let counts = |key: Bytes, lease| {
             is_in_queue(b"a", &KeyValue { key, lease, value: "3".into(), ..KeyValue::default() })
         };
-        assert!(counts(claim_key(b"a", LeaseId(7)), 7) && counts("a/unknown".into(), 7));
+        assert!(["a/2a", "a/42", "a/read/1766505600000000000"].iter().all(|key| counts((*key).into(), 42)));
+        assert!(!counts("a/17".into(), 42) && !counts("a/2a".into(), 0) && !counts("a/0".into(), 0));
         for other in [&b"a/b"[..], b"a/", b"a/7", b"a/read", b"ab"] {
             assert!(!counts(other.into(), 0), "its permits");
             for key in [claim_key(other, LeaseId(7)), key_of_chosen(other), key_of_reason(other, 9)] {

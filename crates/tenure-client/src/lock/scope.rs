@@ -1,35 +1,42 @@
-//! Records under which locks the current future runs, so that `LockRequest::acquire` notices if it would wait for its own caller.
+//! Records under which locks the current future runs, so that a nested request does not wait for its own caller.
 //!
 //! Only work that the library runs has a known owner. A `Lock` that the program holds can move to another task, which may release it.
 
-use bytes::Bytes;
+use std::sync::Arc;
 
-use super::{LockError, claim::Claim, queue::Mode};
-use crate::lease::LeaseId;
+use super::{Lock, LockRequest, claim::Claim, queue::Mode};
 
 tokio::task_local! {
-    /// The session, name and mode of each lock.
-    static HELD: Vec<(LeaseId, Bytes, Mode)>;
+    static HELD: Vec<Arc<Claim>>;
 }
 
-/// Runs work that must end before the claim is released.
-pub(super) fn under<F: Future>(claim: &Claim, work: F) -> impl Future<Output = F::Output> + use<F> {
+/// Runs work that must end before the lock is released.
+pub(super) fn under<F: Future>(lock: &Lock, work: F) -> impl Future<Output = F::Output> + use<F> {
     let mut held = HELD.try_with(Vec::clone).unwrap_or_default();
-    held.extend(claim.names.iter().map(|name| (claim.session.id(), name.clone(), claim.mode)));
+    held.push(Arc::clone(&lock.0));
     HELD.scope(held, work)
 }
 
-/// Fails if the request upgrades a shared lock of the current future.
-///
-/// Other requests that such a lock excludes cannot succeed either. They only get a warning, because the caller may limit the wait itself.
-pub(super) fn check(session: LeaseId, names: &[Bytes], asked: Mode) -> Result<(), LockError> {
-    let conflicts = |(holder, name, mode): &&(LeaseId, Bytes, Mode)| {
-        *holder == session && names.contains(name) && (*mode != asked || asked == Mode::Exclusive)
-    };
-    match HELD.try_with(|held| held.iter().find(conflicts).cloned()) {
-        Ok(Some((_, _, Mode::Shared))) if asked == Mode::Exclusive => return Err(LockError::Deadlock),
-        Ok(Some((_, name, _))) => tracing::warn!(?name, "work waits for its own lock; use `reenter`"),
-        Ok(None) | Err(_) => {}
+impl LockRequest {
+    /// The lock of the current future that has the session and all names of this request.
+    pub(super) fn outer_lock(&self) -> Option<Lock> {
+        find(|claim| {
+            claim.session.id() == self.session.id()
+                && self.names.iter().all(|name| claim.names.contains(name))
+        })
     }
-    Ok(())
+
+    /// Whether a lock of the current future excludes this request, in any session with the same cluster.
+    pub(super) fn waits_for_caller(&self) -> bool {
+        let excludes = |claim: &Claim| {
+            (claim.mode != self.mode || self.mode == Mode::Exclusive)
+                && self.names.iter().any(|name| claim.names.contains(name))
+                && claim.session.client().endpoints().eq(self.session.client().endpoints())
+        };
+        find(excludes).is_some()
+    }
+}
+
+fn find(is_wanted: impl Fn(&Claim) -> bool) -> Option<Lock> {
+    HELD.try_with(|held| held.iter().find(|claim| is_wanted(claim)).cloned()).ok()?.map(Lock)
 }

@@ -349,6 +349,10 @@ impl Session {
     /// keeps trying in the background.
     pub async fn close(self) -> Result<(), ClientError> {
         self.0.is_closed.store(true, Ordering::Relaxed);
+        self.release().await
+    }
+
+    pub(super) async fn release(&self) -> Result<(), ClientError> {
         self.client().release_any(&self.0.grant, "").await
     }
 
@@ -362,6 +366,14 @@ impl Session {
     pub(crate) fn abandon(&self) {
         self.0.orphans.stop_deleting();
         self.0.alive.stop();
+    }
+
+    /// The deadline that the last renewal has set, even after [`Session::abandon`].
+    pub(super) fn promised_until(&self) -> Deadline {
+        match *self.0.alive.subscribe().borrow() {
+            Hold::Held { deadline, .. } => deadline,
+            Hold::Lost(_) => Deadline::PASSED,
+        }
     }
 
     /// Neither at risk nor lost.

@@ -360,7 +360,10 @@ impl Renewer {
 
     async fn run(mut self, granted: Duration, claim: ClaimWatch) {
         let loss = self.keep(granted, claim).await;
-        log!(debug, %loss);
+        match loss {
+            Loss::Stopped { .. } => log!(debug, %loss),
+            _ => log!(warn, "{loss}"),
+        }
         self.hold.send_replace(Hold::Lost(loss));
     }
 

@@ -259,7 +259,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
-        1 => (0..=ENQUEUE_FORMAT, any::<Option<u64>>())
+        1 => (0..=CLAIMS_FORMAT, any::<Option<u64>>())
             .prop_map(|(format, id)| Command::UseFormat { format, history_id: id.map(HistoryId) }),
         1 => any::<(u64, Option<u64>, u64, bool)>().prop_map(|(leader, silence, silence_max, has_restarted)| {
             convert::leadership_from_log(log::Leadership { leader, silence, silence_max, has_restarted })
@@ -272,7 +272,8 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: ENQUEUE_FORMAT.., .. } => ENQUEUE_FORMAT,
+        Command::UseFormat { format: CLAIMS_FORMAT.., .. } => CLAIMS_FORMAT,
+        Command::UseFormat { format: ENQUEUE_FORMAT, .. } => ENQUEUE_FORMAT,
         Command::UseFormat { format: TIMELINE_FORMAT, .. } | Command::Leadership(_) => TIMELINE_FORMAT,
         Command::UseFormat { format: HISTORY_FORMAT, .. } => HISTORY_FORMAT,
         Command::UseFormat { format: RECEIPTS_FORMAT, .. } => RECEIPTS_FORMAT,
@@ -335,6 +336,7 @@ proptest! {
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, command, batches };
         let data = proposal.encode();
         let version = match format {
+            CLAIMS_FORMAT => CLAIMS,
             ENQUEUE_FORMAT => ENQUEUE,
             TIMELINE_FORMAT => TIMELINE,
             HISTORY_FORMAT => HISTORY,
@@ -411,8 +413,8 @@ fn a_comparison_of_a_lease_in_an_entry_of_an_older_version_has_no_stamp() {
 #[test]
 fn an_entry_of_a_newer_format_is_refused_by_name() {
     let mut data = Proposal::new(Command::Nothing).encode().to_vec();
-    data[0] = ENQUEUE + 1;
-    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(11)));
+    data[0] = CLAIMS + 1;
+    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(12)));
 }
 
 /// Older versions would fail to apply them. They can forward them, so a leader must not take them either.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::claim::{queue_of, resource_of};
+use tenure_state::claim::{is_in_queue, queue_of, resource_of, resources_above};
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::record::Record;
 
@@ -29,11 +29,7 @@ pub(super) struct Holders {
 
 impl Holders {
     pub(super) fn add(&mut self, resource: &[u8], record: &Arc<Record>) {
-        let name = &record.key[resource.len() + 1..];
-        let is_of_other_lock = (name.contains(&b'/') && !is_of_rw_mutex(name))
-            || name.contains(&0)
-            || (record.lease.is_none() && number(record).is_some());
-        if is_of_other_lock {
+        if !is_in_queue(resource, record) {
             return;
         }
         if matches!(record.value.small(), Some(SHARED | PERMITTED)) || ephemeral_permits(record).is_some() {
@@ -68,14 +64,8 @@ impl Holders {
         let is_claim =
             |record: &&Arc<Record>| resource_of(&record.key, record.lease).is_some_and(|of| of == resource);
         let claims = holders.into_iter().filter(is_claim);
-        claims.map(|record| record.lease).filter(|lease| !lease.is_none()).collect()
+        claims.map(|record| record.lease).collect()
     }
-}
-
-/// etcd's `RWMutex` has the keys `read/TIME` and `write/TIME` below the name of the lock.
-fn is_of_rw_mutex(name: &[u8]) -> bool {
-    let time = name.strip_prefix(b"read/").or_else(|| name.strip_prefix(b"write/"));
-    time.is_some_and(|time| time.len() == 19 && time.iter().all(u8::is_ascii_digit))
 }
 
 /// The number in the claim of an ephemeral semaphore. Clients compare the values of claims, so each number has only one spelling.
@@ -127,9 +117,7 @@ impl Holding {
 
     /// A key has changed. It may be in a queue, or have the permits of a semaphore.
     pub(super) fn note(&self, state: &State, key: &[u8], stale: &mut Stale) {
-        let mut slashes = (0..key.len()).rev().filter(|at| key[*at] == b'/');
-        let ends = [slashes.next(), slashes.next().filter(|end| is_of_rw_mutex(&key[end + 1..]))];
-        for resource in ends.into_iter().flatten().map(|end| &key[..end]).chain([key]) {
+        for resource in resources_above(key).chain([key]) {
             if !state.resources().contains(resource) && !self.by_resource.contains_key(resource) {
                 stale.resources.remove(resource);
             } else if !stale.resources.contains(resource) {

@@ -7,13 +7,12 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
-use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
 use tenure_state::applied::{Change, LeaseRow};
-use tenure_state::claim::{queue_of, resource_of, resources_above};
+use tenure_state::claim::{is_in_queue, queue_of, resource_of, resources_above};
 use tenure_state::ids::{LeaseId, Nanos};
 use tenure_state::lease::Group;
 use tenure_state::record::Record;
@@ -143,11 +142,9 @@ impl LeaseStateIndex {
                     next.queues.remove(&self.forget(*id).unwrap_or_default());
                 }
                 Change::Record(record) => {
-                    let last_up_to = |end: &[u8]| {
-                        let last = self.queues.range::<[u8], _>((Unbounded, Included(end))).next_back();
-                        last.map(|(resource, _)| resource)
-                    };
-                    next.queues.extend(resources_above(&record.key, last_up_to).cloned());
+                    let queues =
+                        resources_above(&record.key).filter_map(|above| self.queues.get_key_value(above));
+                    next.queues.extend(queues.map(|(resource, _)| resource.clone()));
                     self.holding.note(state, &record.key, &mut next.locks);
                 }
                 _ => {}
@@ -258,7 +255,8 @@ impl LeaseStateIndex {
         let page = state.range_page(&queue_of(&resource), next.as_ref(), state.revision(), PAGE.records);
         let page = page.expect("the present can always be read");
         *looks = looks.saturating_sub(page.looks + LEASE_LOOKS);
-        let oldest = oldest.into_iter().chain(page.records).min_by_key(|record| record.create);
+        let queued = page.records.into_iter().filter(|record| is_in_queue(&resource, record));
+        let oldest = oldest.into_iter().chain(queued).min_by_key(|record| record.create);
         if page.next.is_some() {
             return Some(Reading { resource, next: page.next, oldest });
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_state::State;
 use tenure_state::applied::LeaseRow;
-use tenure_state::claim::{claim_key, queue_of, resource_of};
+use tenure_state::claim::{claim_key, is_in_queue, queue_of, resource_of};
 use tenure_state::command::{LeaseDetails, LeaseTerms};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tenure_state::refusal::Refusal;
@@ -275,7 +275,7 @@ impl TableRead {
         }
     }
 
-    /// Counts how many keys are ahead of the claims on a resource. The queue may be much longer than the page.
+    /// Counts how many places are ahead of the claims on a resource. The queue may be much longer than the page.
     fn count(&mut self, state: &State, looks: &mut usize) -> Result<(), Refusal> {
         let Some(mut entry) = self.queues.first_entry() else { return Ok(()) };
         let resource = entry.key().clone();
@@ -286,8 +286,8 @@ impl TableRead {
         }
         let page = state.range_page(&range, next.as_ref(), self.at, PAGE.records)?;
         *looks = looks.saturating_sub(page.looks + 1);
-        for record in page.records {
-            holders.add(&resource, &record);
+        for record in page.records.iter().filter(|record| is_in_queue(&resource, record)) {
+            holders.add(&resource, record);
             let is_ahead = |place: &QueuedClaim| (place.token, &place.key) <= (record.create, &record.key);
             let behind = places.partition_point(is_ahead);
             if let Some(place) = places.get_mut(behind) {

@@ -107,7 +107,7 @@ prop_compose! {
     fn head()(
         numbers: [u64; 2], counts in prop::array::uniform2(0..=COUNT_MAX),
         revision in count(), compacted in count(), scrubbed in at(),
-        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..=ENQUEUE_FORMAT,
+        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..=CLAIMS_FORMAT,
         enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
         cache_prefixes in prop::collection::vec(cache_prefix(), 0..3),
     ) -> Head {
@@ -312,6 +312,7 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!(format_of(&Meta { format: RECEIPTS_FORMAT, ..meta.clone() }), 8);
     assert_eq!(format_of(&Meta { format: TIMELINE_FORMAT, ..meta.clone() }), 10);
     assert_eq!(format_of(&Meta { format: ENQUEUE_FORMAT, ..meta.clone() }), 11);
+    assert_eq!(format_of(&Meta { format: CLAIMS_FORMAT, ..meta.clone() }), 12);
     assert_eq!(format_of(&Meta { format: HISTORY_FORMAT, ..meta }), 9);
 }
 

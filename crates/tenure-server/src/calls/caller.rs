@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use hyper::HeaderMap;
 use hyper::header::USER_AGENT;
+use tenure_proto::multiplex::DIRECT_HEADER_LIST_BYTES;
 use tenure_state::ids::Revision;
 use tonic::codegen::http::Extensions;
 use tonic::{Code, Request, Status};
@@ -36,6 +37,8 @@ pub(crate) struct Connection {
     last: Mutex<Option<Connected>>,
     /// Only connections that renew leases have one.
     disconnect: OnceLock<DisconnectGuard>,
+    /// No gRPC proxy is between the client and this server.
+    is_direct: AtomicBool,
     /// How many [`Slot`]s are taken.
     slot_count: AtomicU32,
     /// Set before the first call. Simulated connections have none.
@@ -80,9 +83,25 @@ impl Connection {
             decode_budget,
             last: Mutex::default(),
             disconnect: OnceLock::new(),
+            is_direct: AtomicBool::new(false),
             slot_count: AtomicU32::new(0),
             account: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn set_direct(&self) {
+        self.is_direct.store(true, Ordering::Relaxed);
+    }
+
+    /// For streams that carry other calls. These would bypass the rules and logs of a proxy.
+    pub(crate) fn require_direct(&self) -> Result<(), Status> {
+        if self.is_direct.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "tenure: a stream of calls needs a connection without a gRPC proxy, with the HTTP/2 setting MAX_HEADER_LIST_SIZE = \
+             {DIRECT_HEADER_LIST_BYTES}; use ordinary calls"
+        )))
     }
 
     pub(crate) fn charge_to(&self, account: &Arc<Account>) {

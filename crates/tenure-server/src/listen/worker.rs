@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_rustls::server::TlsStream;
 
 use super::bind::Connection;
+use super::direct;
 use super::guard::{Guarded, Misbehaviour, Waits};
 use super::metered::{Admitted, Metered};
 use super::{Phase, Scope, Security, stops};
@@ -200,7 +201,9 @@ impl Worker {
         let guard = guard.charging(admitted.account());
         let (certificate, revocation) = certificate.unzip();
         let revocation = revocation.unwrap_or_default();
-        let (router, must_close) = Metered::new(router.on(guard.reading(), client, certificate), admitted);
+        let router = router.on(guard.reading(), client, certificate);
+        let stream = direct::detect(stream, &router);
+        let (router, must_close) = Metered::new(router, admitted);
         let metrics = self.metrics.clone();
         // With `pin!`, the task would have room for the connection twice: before and after it is moved.
         let mut serving = Box::pin(self.http.serve_connection(TokioIo::new(stream), router).into_owned());

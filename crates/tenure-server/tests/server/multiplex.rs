@@ -18,7 +18,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 use crate::gateway::until;
 use crate::logged;
-use crate::served::{Served, check, get, put_of, within};
+use crate::served::{Served, check, direct, get, put_of, within};
 
 const WRITE_ID: &str = "0-0123456789abcdef0123456789abcdef";
 
@@ -132,7 +132,7 @@ async fn calls_are_answered_counted_and_logged_like_ordinary_ones() {
     let audit = tempfile::NamedTempFile::new().expect("a file");
     let flag = format!("--audit-log={}", audit.path().display());
     let mut served = Served::start_with(&[&flag, "--warning-unary-request-duration=1ns"]).await;
-    let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");
+    let endpoint = direct(format!("http://{}", served.address()));
     let channel = endpoint.user_agent("multiplexer").expect("it is ASCII").connect_lazy();
     let mut stream = Multiplex::open_with(CallsClient::new(channel), &[]).await.expect("a stream");
     status(&stream.ask(write("multiplexed")).await).expect("a put");
@@ -219,7 +219,7 @@ async fn each_method_reaches_its_service() {
 #[tokio::test]
 async fn unread_refusals_of_leases_count_towards_the_memory_for_responses() {
     let served = Served::start().await;
-    let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");
+    let endpoint = direct(format!("http://{}", served.address()));
     let client = CallsClient::new(endpoint.initial_stream_window_size(100).connect_lazy());
     let mut unread = Multiplex::open_with(client, &[]).await.expect("a stream");
     let leases = vec![leases::NewLease::default(); 3000];
@@ -292,7 +292,7 @@ async fn a_client_that_does_not_read_keeps_its_deadlines_and_gains_nothing_from_
     let served =
         Served::start_with(&["--response-memory-bytes=1048576", "--max-concurrent-streams=100"]).await;
     served.fill_large(1).await;
-    let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");
+    let endpoint = direct(format!("http://{}", served.address()));
     let client = CallsClient::new(endpoint.initial_stream_window_size(100).connect_lazy());
     let mut unread = Multiplex::open_with(client.clone(), &[]).await.expect("a stream");
     assert_eq!(unread.max_calls, 100);
@@ -348,4 +348,17 @@ async fn a_server_that_stops_leaves_no_outcome_unknown() {
     assert_eq!(served.keys().await.len() as u64, written_count);
     let (all, end) = rest(&mut idle.responses).await;
     assert!(all.closing.is_some() && end.is_ok(), "{all:?} {end:?}");
+}
+
+#[tokio::test]
+async fn a_connection_that_may_come_from_a_proxy_gets_no_stream_of_calls() {
+    let served = Served::start().await;
+    let channel = Channel::from_shared(format!("http://{}", served.address())).expect("a URL").connect_lazy();
+    let calls = Multiplex::open_with(CallsClient::new(channel.clone()), &[]).await.map(drop);
+    let mut transactions = leases::transactions_client::TransactionsClient::new(channel);
+    for opened in [calls, transactions.run(tokio_stream::empty()).await.map(drop)] {
+        let refusal = opened.expect_err("it would hide calls from the proxy");
+        assert_eq!(refusal.code(), Code::FailedPrecondition);
+        assert!(refusal.message().contains("without a gRPC proxy"), "{refusal}");
+    }
 }

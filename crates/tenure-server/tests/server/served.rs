@@ -149,14 +149,15 @@ impl Served {
     }
 }
 
+/// Its connections may carry streams of calls.
+pub(super) fn direct(url: String) -> tonic::transport::Endpoint {
+    let endpoint = Channel::from_shared(url).expect("a URL");
+    endpoint.http2_max_header_list_size(tenure_proto::multiplex::DIRECT_HEADER_LIST_BYTES)
+}
+
 pub(super) async fn connect(server: &Server) -> Channel {
     let url = server.client_urls()[0].to_string();
-    Channel::from_shared(url)
-        .expect("a URL")
-        .timeout(TEST_TIMEOUT)
-        .connect()
-        .await
-        .expect("the server listens")
+    direct(url).timeout(TEST_TIMEOUT).connect().await.expect("the server listens")
 }
 
 #[track_caller]

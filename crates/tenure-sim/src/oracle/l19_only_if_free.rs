@@ -1,12 +1,14 @@
-//! L19: A lease that was requested only if its resource is free is granted only then, and refused only if another key queues for it. No page
+//! L19: A lease that was requested only if its resource is free is granted only then, and refused only if another claim is in its queue. No page
 //! of the lease table shows two holders of a resource.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tenure_replica::effect::Answer;
 use tenure_state::applied::Reply;
-use tenure_state::claim::queue_of;
+use tenure_state::claim::{claim_key, queue_of};
 use tenure_state::command::Write;
+use tenure_state::record::Record;
 use tenure_state::refusal::Refusal;
 
 use super::{Evidence, Report, broken};
@@ -30,10 +32,15 @@ pub fn check(evidence: &Evidence<'_>, report: &mut Report) {
                     let queue = queue_of(resource);
                     // The response does not say after which of the other leases this one was refused.
                     let mut revisions = revision.0 - leases.len() as i64..=revision.0;
+                    let counts_claims =
+                        evidence.history.counts_claims_after.is_some_and(|after| after < *revisions.start());
+                    let blocks = |record: &Arc<Record>| {
+                        !counts_claims || record.key == claim_key(resource, record.lease)
+                    };
                     let is_wrong = match result {
                         Ok(_) => at_once.next().is_none(),
                         Err(Refusal::ResourceHeld) => {
-                            revisions.all(|at| evidence.versions.range(&queue, at).is_empty())
+                            revisions.all(|at| !evidence.versions.range(&queue, at).iter().any(blocks))
                         }
                         Err(_) => false,
                     };

@@ -75,7 +75,7 @@ fn new_holders(evidence: &Evidence<'_>, from: i64, to: i64) -> BTreeSet<LeaseId>
                 let end = lease.end.and_then(|end| end.revision);
                 lease.details.resource == **resource && end.is_none_or(|end| end > to)
             });
-            if exists && hold.is_claim && hold.token < hold.revision {
+            if exists && hold.token < hold.revision {
                 holders.insert(hold.lease);
             }
         }

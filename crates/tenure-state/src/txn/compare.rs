@@ -88,7 +88,8 @@ impl Comparing {
                 return Some(holds);
             }
         };
-        let queue = queue_of(&resource_of(&claim.key, id).expect("it is a claim"));
+        let resource = resource_of(&claim.key, id).expect("it is a claim");
+        let queue = queue_of(&resource);
         let from = self.next.take();
         for (key, record) in state.mvcc.keys_in(&queue, from.as_ref(), state.revision()) {
             if effort.is_spent() {
@@ -96,7 +97,8 @@ impl Comparing {
                 return None;
             }
             effort.spend(1);
-            if record.is_some_and(|record| (record.create, &record.key) < (claim.create, &claim.key)) {
+            let older = record.filter(|record| (record.create, &record.key) < (claim.create, &claim.key));
+            if older.is_some_and(|older| state.blocks(&resource, older)) {
                 return Some(false);
             }
         }

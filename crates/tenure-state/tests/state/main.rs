@@ -2,6 +2,7 @@
 
 mod auth;
 mod caches;
+mod claims;
 mod eviction;
 mod holders;
 mod invalid;

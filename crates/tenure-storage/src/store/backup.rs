@@ -9,7 +9,7 @@ use crate::label::Label;
 
 /// The last format of rows without receipts.
 const ROWS_FORMAT: u32 = 7;
-const _: () = assert!(row::FORMAT == ROWS_FORMAT + 4, "decide whether backups need the new format");
+const _: () = assert!(row::FORMAT == ROWS_FORMAT + 5, "decide whether backups need the new format");
 
 impl Store {
     /// Like [`Store::read`], for a backup.

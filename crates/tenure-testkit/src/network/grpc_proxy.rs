@@ -1,35 +1,27 @@
 //! A proxy like nginx's `grpc_pass`. It sends each call to the next member, on a new connection, and never notices that one is silent.
 
 use std::convert::Infallible;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use http_body_util::Limited;
 use hyper::body::Incoming;
-use hyper::header::{HeaderValue, VIA};
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, client, server};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::DuplexStream;
 use tokio::net::UnixStream;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tonic::body::Body;
 
 /// What a proxy does with streams of `Calls.Multiplex`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MultiplexRoute {
+    /// The member then refuses it.
     Passes,
-    /// Adds the response header `via`.
-    NamesProxy,
-    /// Passes it, and then sends GOAWAY on all connections, as in a reload.
-    Drains,
     /// Responds with an error page.
     Missing,
     /// Never responds.
     Silent,
-    /// Resets a stream after this many bytes of requests.
-    LimitsBytes(usize),
 }
 
 pub(crate) struct GrpcProxy {
@@ -37,7 +29,6 @@ pub(crate) struct GrpcProxy {
     dropped_headers: &'static [&'static str],
     multiplex_route: MultiplexRoute,
     call_count: AtomicUsize,
-    drain: Notify,
 }
 
 impl GrpcProxy {
@@ -46,13 +37,7 @@ impl GrpcProxy {
         dropped_headers: &'static [&'static str],
         multiplex_route: MultiplexRoute,
     ) -> Arc<GrpcProxy> {
-        Arc::new(GrpcProxy {
-            endpoints,
-            dropped_headers,
-            multiplex_route,
-            call_count: AtomicUsize::new(0),
-            drain: Notify::new(),
-        })
+        Arc::new(GrpcProxy { endpoints, dropped_headers, multiplex_route, call_count: AtomicUsize::new(0) })
     }
 
     pub(crate) async fn serve(
@@ -68,32 +53,19 @@ impl GrpcProxy {
                 }
             });
             let http = server::conn::http2::Builder::new(TokioExecutor::new());
-            let serving = http.serve_connection(TokioIo::new(connection), service);
-            let proxy = Arc::clone(&self);
-            tokio::spawn(async move {
-                let mut serving = pin!(serving);
-                tokio::select! {
-                    biased;
-                    ended = &mut serving => return ended,
-                    () = proxy.drain.notified() => serving.as_mut().graceful_shutdown(),
-                }
-                serving.await
-            });
+            tokio::spawn(http.serve_connection(TokioIo::new(connection), service));
         }
     }
 
     async fn forward(&self, mut request: Request<Incoming>) -> Option<Response<Body>> {
-        let mut route = MultiplexRoute::Passes;
         if request.uri().path() == "/tenure.v1.Calls/Multiplex" {
-            route = self.multiplex_route;
-            tracing::info!(?route, "a stream of calls opens");
+            tracing::info!(route = ?self.multiplex_route, "a stream of calls opens");
+            match self.multiplex_route {
+                MultiplexRoute::Passes => {}
+                MultiplexRoute::Missing => return None,
+                MultiplexRoute::Silent => std::future::pending().await,
+            }
         }
-        let bytes_max = match route {
-            MultiplexRoute::Passes | MultiplexRoute::NamesProxy | MultiplexRoute::Drains => usize::MAX,
-            MultiplexRoute::LimitsBytes(bytes_max) => bytes_max,
-            MultiplexRoute::Missing => return None,
-            MultiplexRoute::Silent => std::future::pending().await,
-        };
         for name in self.dropped_headers {
             request.headers_mut().remove(*name);
         }
@@ -103,14 +75,7 @@ impl GrpcProxy {
         let (mut member, connection) =
             client::conn::http2::handshake(TokioExecutor::new(), socket).await.ok()?;
         tokio::spawn(connection);
-        let request = request.map(|body| Body::new(Limited::new(body, bytes_max)));
-        let mut response = member.send_request(request).await.ok()?;
-        if route == MultiplexRoute::NamesProxy {
-            response.headers_mut().insert(VIA, HeaderValue::from_static("2 proxy"));
-        } else if route == MultiplexRoute::Drains {
-            self.drain.notify_waiters();
-        }
-        Some(response.map(Body::new))
+        Some(member.send_request(request).await.ok()?.map(Body::new))
     }
 
     /// Real proxies differ in their status.

@@ -35,7 +35,7 @@ impl Recipe for Writes {
                 let plain = Writes { written: Rc::default(), ..writes.clone() };
                 world.run(host, move |client| plain.clone().run(host, client));
             }
-            world.run(host, move |client| writes.clone().run(host, client.with_write_ids()));
+            world.run(host, move |client| writes.clone().run(host, client));
         }
         writes
     }

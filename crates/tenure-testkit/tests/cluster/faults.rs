@@ -176,7 +176,8 @@ fn delays_and_slow_disks_add_their_time() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let client = cluster.client("a");
-        assert!(!has_key(&client).await);
+        // The first write also asks for the receipt count.
+        client.put(Put::new("k", "v")).await.unwrap();
         cluster.delay("a", SECOND);
         cluster.slow_disk("m1", 2 * SECOND);
         let started = Instant::now();

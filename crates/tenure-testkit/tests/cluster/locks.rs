@@ -1,6 +1,7 @@
 //! Sessions and locks on a slow or broken network.
 
 mod caches;
+mod defaults;
 mod leader_loops;
 mod readers;
 mod semaphores;

@@ -46,7 +46,7 @@ async fn left_ms(cluster: &TestCluster, sessions: &[WebSession]) -> Vec<u64> {
 fn a_session_is_read_changed_and_ended_and_stays_so_after_a_restart() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let sessions = WebSessions::new(cluster.patient_client("a"));
+        let sessions = shop(cluster.patient_client("a"));
         let (token, _) =
             sessions.create(content("alice", json!({"cart": [1]})), None).await.expect("created");
         let other = create(&sessions, "alice").await;
@@ -75,7 +75,7 @@ fn a_session_is_read_changed_and_ended_and_stays_so_after_a_restart() {
 fn a_session_ends_if_it_is_not_used_and_at_the_end_of_its_lifetime() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let sessions = WebSessions::new(cluster.patient_client("a"));
+        let sessions = shop(cluster.patient_client("a"));
         let second = Duration::from_secs(1);
         let short = Content { idle: second, ..content("a", json!({})) };
         let (idle, _) = sessions.create(short.clone(), None).await.expect("created");
@@ -105,7 +105,7 @@ fn a_session_ends_if_it_is_not_used_and_at_the_end_of_its_lifetime() {
 fn touches_are_collected_and_sent_together() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let sessions = WebSessions::new(cluster.patient_client("a"));
+        let sessions = shop(cluster.patient_client("a"));
         let mut created = Vec::new();
         for user in ["a", "b"] {
             let content = Content { idle: Duration::from_secs(30), ..content(user, json!({})) };
@@ -131,13 +131,12 @@ fn a_session_that_may_be_about_to_expire_is_renewed_at_once() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let content = Content { idle: Duration::from_secs(100_000), ..Content::default() };
-        let created =
-            [WebSessions::new(cluster.patient_client("a")).create(content, None).await.expect("created").1];
+        let created = [shop(cluster.patient_client("a")).create(content, None).await.expect("created").1];
         eventually("the session is renewed", async || {
             let before = left_ms(&cluster, &created).await;
             sleep(Duration::from_millis(20)).await;
             // Another process does not know how long it lasts.
-            WebSessions::new(cluster.patient_client("a")).touch(&created[0]).await.expect("touched");
+            shop(cluster.patient_client("a")).touch(&created[0]).await.expect("touched");
             left_ms(&cluster, &created).await > before
         })
         .await;

@@ -54,6 +54,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ),
     ("crates/tenure-agent/src/serve/copies/sets.rs", "which copy was not used for the longest time"),
     ("crates/tenure-agent/src/config/expiry.rs", "when an override ends during an outage"),
+    ("crates/tenure-agent/src/config/copy_file.rs", "the same, across a restart"),
     ("crates/tenure-agent/src/services/listing/recovery.rs", "how long instances may take to return"),
     ("crates/tenure-agent/src/serve/copies/catalog/list/preview.rs", "when the last change arrived"),
     ("crates/tenure-agent/src/serve/xds/feed/clusters.rs", "how long a service has been empty"),

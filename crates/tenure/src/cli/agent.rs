@@ -186,7 +186,7 @@ pub struct Limits {
     #[arg(long, value_name = "TIME", value_parser = duration::parse_ttl, allow_hyphen_values = true, default_value = "1s")]
     pub session_max_stale: Duration,
     /// Refuse a session as soon as its logout has returned, on any agent. Checks read from the cluster until you run
-    /// `tenure cache allow /web-sessions/NAME/sessions/`. Without a namespace, they fail until you allow /sessions/
+    /// `tenure cache allow /web-sessions/NAME/sessions/`
     #[arg(long, conflicts_with = "session_max_stale")]
     pub strict_sessions: bool,
     /// Memory limit for the cached sessions of each namespace

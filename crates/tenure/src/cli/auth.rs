@@ -279,9 +279,6 @@ pub struct Features {
     /// Create, read and end the web sessions of this namespace
     #[arg(long, value_name = "NAME")]
     pub session_namespace: Vec<String>,
-    /// Create, read and end the web sessions that have no namespace
-    #[arg(long)]
-    pub sessions: bool,
     /// Run the agent with this --node, and list the other nodes. A second agent with its name is then refused
     #[arg(long, value_name = "NAME")]
     pub node: Vec<String>,

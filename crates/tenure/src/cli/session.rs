@@ -13,7 +13,7 @@ use crate::{duration, global::Secret};
 /// A session has a secret token, which the browser gets, and an ID, which is not secret. The commands take either. If it is omitted, they read
 /// it from standard input. Then the token does not appear in the list of processes.
 ///
-/// Give each application its own namespace. All applications without one share their logins.
+/// Each session is in a namespace. Give each application its own, unless they should share their logins.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -27,6 +27,9 @@ pub struct Session {
     /// The namespace of the application's sessions. A token is valid only in its namespace
     #[arg(long, global = true, env = "TENURE_SESSION_NAMESPACE", value_name = "NAME")]
     pub namespace: Option<String>,
+    /// Use the sessions that older programs have stored without a namespace. They can only be read and ended
+    #[arg(long, global = true)]
+    pub no_namespace: bool,
     #[command(subcommand)]
     pub command: SessionCommand,
 }

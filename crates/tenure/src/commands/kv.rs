@@ -33,7 +33,6 @@ pub async fn put(client: &Client, mut args: cli::Put, out: &mut Out) -> Result<(
         None => read_value()?,
     };
     let ttl = args.ttl.take().map(rounded_up);
-    let client = &client.with_write_ids();
     let name = args.key.clone();
     let wants_previous = args.prev_kv;
     // A put without a lease detaches the key from its lease. Only the previous version of the key tells from which one.
@@ -236,7 +235,7 @@ pub fn key_value_table(out: &mut Out, kvs: &[KeyValue], keys_only: bool) -> io::
 pub async fn del(client: &Client, args: cli::Del, out: &mut Out) -> Result<()> {
     let name = args.selected.keys.key.clone();
     let hint = prefix_hint(&args.selected.keys);
-    let response = client.with_write_ids().delete(del_request(args)?).await?;
+    let response = client.delete(del_request(args)?).await?;
     if let Some(hint) = hint.filter(|_| response.deleted == 0) {
         print::note(&format!("key {} not found{hint}", shown(&bytes(name))));
     }

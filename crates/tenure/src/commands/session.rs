@@ -1,10 +1,7 @@
 //! `tenure session`: manages web sessions, which hold the logins of a website's users. They are unrelated to the sessions that hold
 //! locks.
 
-use std::{
-    io::{self, IsTerminal},
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::Result;
 use tenure_agent::{
@@ -22,17 +19,19 @@ use crate::{
     view,
 };
 
-pub async fn session(client: &Client, Session { namespace, command }: Session, out: &mut Out) -> Result<()> {
-    // Scripts may treat any text on standard error as a failure.
-    if namespace.is_none() && !matches!(command, SessionCommand::Namespaces(_)) && io::stderr().is_terminal()
-    {
-        print::warn(
-            "no namespace given, so this uses the sessions that all applications without one share; set --namespace or TENURE_SESSION_NAMESPACE",
-        );
-    }
-    let sessions = match namespace {
-        Some(namespace) => WebSessions::with_namespace(client.clone(), &namespace).map_err(failed)?,
-        None => WebSessions::new(client.clone()),
+pub async fn session(
+    client: &Client,
+    Session { namespace, no_namespace, command }: Session,
+    out: &mut Out,
+) -> Result<()> {
+    let sessions = match (namespace, &command) {
+        (_, SessionCommand::Namespaces(_)) => WebSessions::without_namespace(client.clone()),
+        _ if no_namespace => WebSessions::without_namespace(client.clone()),
+        (Some(namespace), _) => WebSessions::with_namespace(client.clone(), &namespace).map_err(failed)?,
+        (None, _) => {
+            let text = "no namespace given; set --namespace or TENURE_SESSION_NAMESPACE (`tenure session namespaces` lists those in use)";
+            return Err(Failure::Usage(text.to_owned()).into());
+        }
     };
     match command {
         SessionCommand::Create(args) => {

@@ -23,7 +23,7 @@ use crate::{
 pub async fn txn(client: &Client, args: cli::Txn, out: &mut Out) -> Result<()> {
     let Script { txn, has_failure_part } = read(&args)?;
     let asked = TxnRequest::from(txn.clone());
-    let response = client.with_write_ids().txn(txn).await?;
+    let response = client.txn(txn).await?;
     let succeeded = response.succeeded;
     match out.format() {
         Format::Table => outcome(out, response, &asked)?,

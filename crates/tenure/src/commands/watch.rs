@@ -40,7 +40,7 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
         });
     }
     let mut watcher = client.watch(watch).await?;
-    let history = history_id(client).await?;
+    let history = client.history_id().await?;
     let mut outages = Outages::new(watcher.outage(), RECONNECTED);
     loop {
         let notice = tokio::select! {
@@ -80,15 +80,6 @@ pub async fn watch(client: &Client, args: cli::Watch, out: &mut Out) -> Result<(
     }
 }
 
-/// `None` if the server does not tell it, as etcd.
-async fn history_id(client: &Client) -> Result<Option<String>, ClientError> {
-    match client.upgrade_status().await {
-        Ok(status) => Ok(Some(status.history_id).filter(|id| !id.is_empty())),
-        Err(error) if error.is_transient() => Err(error),
-        Err(_) => Ok(None),
-    }
-}
-
 /// Whether the cluster has another history, or a revision below one that it has reached, as an old copy has. Waits until it answers.
 async fn is_replaced(
     client: &Client,
@@ -97,7 +88,7 @@ async fn is_replaced(
     reached: Option<i64>,
 ) -> Result<bool, ClientError> {
     let compare = async || {
-        if history.zip(history_id(client).await?).is_some_and(|(old, new)| old != new) {
+        if history.zip(client.history_id().await?).is_some_and(|(old, new)| old != new) {
             return Ok(true);
         }
         let Some(reached) = reached else { return Ok(false) };

@@ -13,7 +13,12 @@ fn words(line: &str) -> Vec<&str> {
 fn an_empty_or_missing_argument_never_selects_everything() {
     let server = Server::start();
     let admin = server.admin();
-    for line in ["config set shop workers 4", "role add dev", "lease grant 1h --on=a", "session create ann"] {
+    for line in [
+        "config set shop workers 4",
+        "role add dev",
+        "lease grant 1h --on=a",
+        "session create ann --namespace=shop",
+    ] {
         admin.done(&words(line));
     }
     let state = || ["get -p ", "role get dev", "lease ls -o name"].map(|line| admin.done(&words(line)));
@@ -42,7 +47,7 @@ fn an_empty_or_missing_argument_never_selects_everything() {
         "lock break ",
         "cron rm ",
         "cache disallow ",
-        "session end --user ",
+        "session end --namespace=shop --user ",
         "service deregister  ",
     ] {
         admin.fails(&words(line));
@@ -117,8 +122,8 @@ fn errors_do_not_repeat_secrets() {
         ("service register web --check ftp://bob:hunter@127.0.0.1:1/health", ""),
         ("member add n4 --peer-urls http://bob:hunter@n4:2380", ""),
         ("lease keepalive 7 --secret hunter", ""),
-        ("session get hunter", ""),
-        ("session set hunter", ""),
+        ("session get hunter --namespace=shop", ""),
+        ("session set hunter --namespace=shop", ""),
         ("user add bob hunter", ""),
         ("user passwd bob hunter", ""),
         ("config set shop db.password=hunter", ""),

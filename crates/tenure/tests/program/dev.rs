@@ -128,7 +128,7 @@ fn the_demo_runs_a_shop_in_which_things_go_wrong() {
     dev.shows("lease ls", "importer@node-1/batch-");
     dev.shows("config get shop-production", "bob: flash sale");
     dev.shows("config history shop", "launch gift cards");
-    dev.shows("session ls bob", "Chrome");
+    dev.shows("session ls bob --namespace=shop", "Chrome");
     dev.shows("session ls bob --namespace shop", "Chrome");
     dev.shows("get shop/assets/pixel.gif --value-only", "GIF89a");
     dev.shows("get -p shop/carts/", "shop/carts/");

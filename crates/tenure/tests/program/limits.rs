@@ -35,7 +35,7 @@ fn sets_are_accepted_up_to_their_limits() {
 fn web_sessions_are_accepted_up_to_their_limits() {
     let server = Server::start();
     block_on(async {
-        let sessions = WebSessions::new(server.client());
+        let sessions = WebSessions::with_namespace(server.client(), "shop").expect("a name");
         let ms = |ms: usize| Duration::from_millis(ms as u64);
         let idle = |idle_ms| Content { idle: ms(idle_ms), ..Content::default() };
         let user = |len| Content { user: "u".repeat(len), ..Content::default() };

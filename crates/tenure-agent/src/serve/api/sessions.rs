@@ -1,6 +1,6 @@
 //! The HTTP routes for web sessions. Those under `/session` act on the session whose token is in the request.
 //!
-//! Each handler serves two routes: one below `/namespaces/{namespace}`, and one for sessions without a namespace.
+//! The routes are below `/namespaces/{namespace}`. Sessions that older programs have stored without one can only be listed and ended.
 
 use std::time::Duration;
 
@@ -15,7 +15,6 @@ use crate::{
     reports::sessions::{describe, namespaces},
     serve::{
         context::Context,
-        copies::sessions::refuses_cache,
         fields::Fields,
         http::{
             access::bearer,
@@ -168,11 +167,6 @@ pub(in crate::serve) async fn check(call: Call) -> Result<Response> {
     };
     let Ok(ids) = given(&call) else { return Ok(refusal()) };
     let checked = timeout(CHECK_TIME_MAX, first_with_user(&call.agent, &store, ids)).await;
-    if let Ok(Err(WebSessionError::Client(error))) = &checked
-        && refuses_cache(error)
-    {
-        return Err(Problem::unavailable(format!("--strict-sessions: {error}")));
-    }
     match checked.map(|checked| checked.map_err(Problem::from)) {
         Ok(Ok(Some(session))) => Ok(empty()
             .with("tenure-user", header_text(&session.content.user))

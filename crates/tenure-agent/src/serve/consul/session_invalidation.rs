@@ -112,7 +112,7 @@ pub(super) fn reason(ids: &[String], status: impl Fn(&str) -> Option<CheckStatus
 
 pub(super) async fn end(agent: &Context, leases: &[LeaseId], reason: &str) -> Result<()> {
     for some in leases.chunks(LEASES_PER_REQUEST_MAX) {
-        agent.client.with_write_ids().revoke_all(some, reason).await?;
+        agent.client.revoke_all(some, reason).await?;
     }
     Ok(())
 }

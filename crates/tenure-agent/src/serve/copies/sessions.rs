@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeMap,
     mem,
-    sync::{Arc, Mutex, MutexGuard, Once, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -21,7 +21,7 @@ use tokio::{
 
 use crate::{
     serve::settings::Settings,
-    web_session::{CachedSessions, SessionId, WebSession, WebSessionError, WebSessions, keys::NAMESPACES},
+    web_session::{CachedSessions, SessionId, WebSession, WebSessionError, WebSessions},
 };
 
 /// Each cache costs memory, a watch, and several requests per second. Checks in further namespaces read from the cluster.
@@ -38,8 +38,6 @@ type CacheCell = Arc<OnceCell<CachedSessions>>;
 
 pub(in crate::serve) struct Sessions {
     without_namespace: WebSessions,
-    no_namespace_warning: Once,
-    cache_without_namespace: CacheCell,
     namespaces: Mutex<BTreeMap<String, CachedNamespace>>,
     /// The namespaces whose strict caches the cluster has refused, and whether it did so since the last eviction.
     refused: Mutex<BTreeMap<String, bool>>,
@@ -58,8 +56,6 @@ impl Sessions {
     pub(in crate::serve) fn new(client: Client, settings: &Settings, node: &str) -> Sessions {
         Sessions {
             without_namespace: WebSessions::without_namespace(client),
-            no_namespace_warning: Once::new(),
-            cache_without_namespace: CacheCell::default(),
             namespaces: Mutex::default(),
             refused: Mutex::default(),
             strict_holder: settings.strict_sessions.then(|| format!("agent {node}")),
@@ -70,15 +66,10 @@ impl Sessions {
 
     /// The store for a request.
     pub(in crate::serve) fn store(&self, namespace: Option<&str>) -> Result<WebSessions, WebSessionError> {
-        if let Some(namespace) = namespace {
-            return self.without_namespace.in_namespace(namespace);
+        match namespace {
+            Some(namespace) => self.without_namespace.in_namespace(namespace),
+            None => Ok(self.without_namespace.clone()),
         }
-        self.no_namespace_warning.call_once(|| {
-            tracing::warn!(
-                "a caller uses web sessions with no namespace, so other applications without one share its logins; use the routes below /api/v1/namespaces/NAME/"
-            );
-        });
-        Ok(self.without_namespace.clone())
     }
 
     /// Returns a session, and touches it in the background.
@@ -118,21 +109,6 @@ impl Sessions {
         self.started().iter().map(CachedSessions::session_count).sum()
     }
 
-    /// Starts the strict cache for sessions without a namespace, so that a problem is logged before a visitor meets it. A failure is
-    /// expected if the cluster is set up for namespaces instead.
-    pub(in crate::serve) async fn start_early(self: Arc<Self>, client: Client) {
-        let Err(error) = self.start(&self.cache_without_namespace, &self.without_namespace).await else {
-            return;
-        };
-        let allowed = client.cache_prefixes().await.unwrap_or_default();
-        if !allowed.iter().any(|allowed| allowed.prefix.starts_with(NAMESPACES.as_bytes())) {
-            tracing::warn!(
-                %error,
-                "the strict cache of sessions has not started, so checks of sessions fail unless they name a namespace"
-            );
-        }
-    }
-
     pub(in crate::serve) async fn keep_evicting(self: Arc<Self>) {
         loop {
             sleep(UNUSED_TIME_MAX).await;
@@ -154,9 +130,8 @@ impl Sessions {
     }
 
     fn use_cache(&self, store: &WebSessions) -> Option<CacheCell> {
-        let Some(name) = store.namespace() else { return Some(Arc::clone(&self.cache_without_namespace)) };
         let mut namespaces = self.namespaces();
-        let namespace = namespaces.get_mut(name)?;
+        let namespace = namespaces.get_mut(store.namespace()?)?;
         namespace.was_used = true;
         Some(Arc::clone(&namespace.cache))
     }
@@ -199,10 +174,7 @@ impl Sessions {
     }
 
     fn started(&self) -> Vec<CachedSessions> {
-        let namespaces = self.namespaces();
-        let all =
-            namespaces.values().map(|namespace| &namespace.cache).chain([&self.cache_without_namespace]);
-        all.filter_map(|cache| cache.get().cloned()).collect()
+        self.namespaces().values().filter_map(|namespace| namespace.cache.get().cloned()).collect()
     }
 
     fn namespaces(&self) -> MutexGuard<'_, BTreeMap<String, CachedNamespace>> {
@@ -215,6 +187,6 @@ impl Sessions {
 }
 
 /// Whether the cluster works, but grants no strict cache.
-pub(in crate::serve) fn refuses_cache(error: &ClientError) -> bool {
+fn refuses_cache(error: &ClientError) -> bool {
     matches!(error.reason(), Some(Reason::CachesNotAllowed | Reason::TooManyCaches | Reason::NeedsUpgrade))
 }

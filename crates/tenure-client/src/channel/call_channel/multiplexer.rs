@@ -60,7 +60,7 @@ impl Multiplexer {
 
 impl Drop for Multiplexer {
     fn drop(&mut self) {
-        self.streams.lock().close_before(u64::MAX, Instant::now());
+        self.streams.lock().close(Instant::now());
     }
 }
 

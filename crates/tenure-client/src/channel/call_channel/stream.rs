@@ -23,22 +23,10 @@ use tonic::{
 
 use crate::channel::{MESSAGE_BYTES_MAX, activity::Activity};
 
-/// Streams are short-lived, because proxies limit them and drain connections. By default, nginx resets a stream after 1 MiB.
-const SENT_BYTES_MAX: usize = 512 << 10;
-const AGE_MAX: Duration = Duration::from_secs(10);
 const IDLE_MAX: Duration = Duration::from_secs(2);
-
-/// From then on, a busy connection opens the next stream.
-const SUCCESSOR_BYTES: usize = 384 << 10;
-const SUCCESSOR_AGE: Duration = Duration::from_secs(8);
-
-/// The ages for writes that are not safe to repeat. HAProxy and Traefik add no header, but may cut a stream a few seconds after a reload.
-const UNREPEATABLE_AGE_MAX: Duration = Duration::from_secs(2);
-const UNREPEATABLE_SUCCESSOR_AGE: Duration = Duration::from_secs(1);
-
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A stream gets no more calls if one has been silent for this long. Behind a proxy, other calls may reach a member that works.
+/// A stream gets no more calls if one has been silent for this long. Ordinary calls can then move to a member that works.
 pub(crate) const STREAM_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Enough for the ID of a call, its cancellation, and the framing of both.
@@ -51,20 +39,16 @@ pub(super) struct NewCall {
     pub(super) call: Call,
     /// Includes [`CALL_OVERHEAD_BYTES`].
     pub(super) size: usize,
-    pub(super) is_repeatable: bool,
     pub(super) activity: Option<Arc<Activity>>,
 }
 
 pub(super) struct Stream {
     opened_at: Instant,
     used_at: Instant,
-    successor_age: Duration,
     /// Since when it accepts no calls.
     closed_at: Option<Instant>,
     /// `None` until the server is ready.
     pub(super) call_count_max: Option<usize>,
-    pub(super) is_proxied: bool,
-    sent_bytes: usize,
     last_id: u64,
     last_sent_id: u64,
     /// Includes unsent and cancelled calls. `call_count_max` limits it, and so also the two queues.
@@ -97,11 +81,8 @@ impl Stream {
         Stream {
             opened_at: now,
             used_at: now,
-            successor_age: SUCCESSOR_AGE,
             closed_at: None,
             call_count_max: None,
-            is_proxied: false,
-            sent_bytes: CALL_OVERHEAD_BYTES,
             last_id: 0,
             last_sent_id: 0,
             unanswered: BTreeMap::new(),
@@ -117,26 +98,7 @@ impl Stream {
 
     /// It compares the time itself, because timers fire late after a pause of the process.
     pub(super) fn accepts_calls(&self, now: Instant) -> bool {
-        self.call_count_max.is_some()
-            && self.closed_at.is_none()
-            && now < self.expires_at()
-            && self.sent_bytes + multiplex::MESSAGE_BYTES_MAX <= SENT_BYTES_MAX
-    }
-
-    pub(super) fn needs_successor(&self, now: Instant) -> bool {
-        self.closed_at.is_some()
-            || self.sent_bytes >= SUCCESSOR_BYTES
-            || now >= self.opened_at + self.successor_age
-    }
-
-    /// Whether a write that is not safe to repeat may use this stream. If a proxy cut the stream, its outcome would be unknown. Such writes
-    /// also make the successor due earlier.
-    pub(super) fn admit_unrepeatable(&mut self, now: Instant) -> bool {
-        if self.is_proxied {
-            return false;
-        }
-        self.successor_age = UNREPEATABLE_SUCCESSOR_AGE;
-        now < self.opened_at + UNREPEATABLE_AGE_MAX
+        self.call_count_max.is_some() && self.closed_at.is_none() && now < self.expires_at()
     }
 
     pub(super) fn call_count(&self) -> usize {
@@ -145,7 +107,7 @@ impl Stream {
 
     /// Returns the ID of the call.
     pub(super) fn add(&mut self, new: NewCall, caller: oneshot::Sender<Reply>, now: Instant) -> u64 {
-        let NewCall { mut call, size, activity, .. } = new;
+        let NewCall { mut call, size, activity } = new;
         self.last_id += 1;
         call.id = self.last_id;
         let wait = call.wait_for.as_ref().map(|wait| Duration::from_millis(wait.timeout_ms.into()));
@@ -159,7 +121,6 @@ impl Stream {
         self.wait_count += usize::from(unanswered.is_wait);
         self.unanswered.insert(call.id, unanswered);
         self.unsent.push_back((call, size));
-        self.sent_bytes += size;
         self.used_at = now;
         self.wake_sender();
         self.last_id
@@ -184,7 +145,7 @@ impl Stream {
     }
 
     fn expires_at(&self) -> Instant {
-        (self.opened_at + AGE_MAX).min(self.used_at + IDLE_MAX)
+        self.used_at + IDLE_MAX
     }
 
     fn wake_sender(&mut self) {

@@ -1,5 +1,5 @@
 //! The streams of `Calls.Multiplex` on one connection. Decides when to open a stream, and which one gets a call. At most one stream accepts
-//! calls. A newer one may be opening, and older ones wait for their last results.
+//! calls. Older ones wait for their last results.
 
 use std::{
     collections::BTreeMap,
@@ -53,7 +53,7 @@ impl SharedStreams {
 impl StreamSet {
     /// Counts a call. Returns the number of a new stream, whose task the caller must start.
     pub(super) fn open_if_busy(&mut self, now: Instant) -> Option<u64> {
-        if !self.by_number.values().all(|stream| stream.needs_successor(now))
+        if !self.by_number.values().all(Stream::is_closed)
             || self.by_number.len() >= STREAM_COUNT_MAX
             || self.backoff.is_paused(now)
         {
@@ -88,8 +88,7 @@ impl StreamSet {
         let (number, stream) = self.by_number.iter_mut().find(|(_, stream)| stream.accepts_calls(now))?;
         let count_max = stream.call_count_max?;
         let has_room = call_count < count_max && (new.call.wait_for.is_none() || wait_count < count_max / 2);
-        let is_safe = new.is_repeatable || stream.admit_unrepeatable(now);
-        (has_room && is_safe).then(|| CallId { stream_number: *number, id: stream.add(new, caller, now) })
+        has_room.then(|| CallId { stream_number: *number, id: stream.add(new, caller, now) })
     }
 
     pub(super) fn cancel(&mut self, call: CallId) {
@@ -98,9 +97,7 @@ impl StreamSet {
         }
     }
 
-    pub(super) fn close_before(&mut self, number: u64, now: Instant) {
-        for (_, stream) in self.by_number.range_mut(..number) {
-            stream.close(now);
-        }
+    pub(super) fn close(&mut self, now: Instant) {
+        self.by_number.values_mut().for_each(|stream| stream.close(now));
     }
 }

@@ -50,15 +50,9 @@ impl StreamTask {
         let calls = Requests { streams: self.streams.clone(), number: self.number };
         let requests = tokio_stream::once(MultiplexRequest::default()).chain(calls);
         let response = CallsClient::new(channel).multiplex(requests).await.map_err(describe)?;
-        let is_proxied = ["server", "via"].into_iter().any(|name| response.metadata().contains_key(name));
-        self.with_stream(|stream| stream.is_proxied = is_proxied);
         let mut messages = response.into_inner();
         while let Some(message) = messages.message().await.map_err(describe)? {
-            let now = Instant::now();
-            if message.ready.is_some() {
-                self.streams.lock().close_before(self.number, now);
-            }
-            self.with_stream(|stream| stream.receive(message, now))?;
+            self.with_stream(|stream| stream.receive(message, Instant::now()))?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use tenure_proto::{
     multiplex::WAIT_MS_MAX,
     mvccpb::KeyValue,
 };
-use tokio::time;
+use tokio::{sync::Notify, time};
 
 use super::{Claim, Failure, PAUSE, changed, revision};
 use crate::{
@@ -39,7 +39,7 @@ struct Blocker {
 
 impl Claim {
     /// Returns when this claim holds the lock. Fails if its key was deleted: it must never get the lock then.
-    pub(crate) async fn wait(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn wait(&mut self, is_blocked: &Notify) -> Result<(), Failure> {
         let mut has_waited = false;
         let mut read = self.entry_read.take();
         let delays_until = Moment::now().plus(Duration::from_millis(WAIT_MS_MAX.into()));
@@ -50,6 +50,7 @@ impl Claim {
                 Ok(Some(Blocker { is_passed_over: true, .. })) => return Err(Failure::PassedOver),
                 Ok(Some(blocker)) => {
                     has_waited = true;
+                    is_blocked.notify_one();
                     // Only once for a key, because the member may end a delay at once.
                     if blocker.keys != delayed_for {
                         read = Box::pin(self.delayed_read(&blocker, delays_until)).await;
@@ -109,7 +110,7 @@ impl Claim {
         Ok(None)
     }
 
-    /// An exclusive claim needs only the key before it, unless that belongs to another lock.
+    /// An exclusive claim needs only the key before it, unless that is not in its queue.
     fn usual_limit(&self) -> i64 {
         i64::from(self.is_exclusive())
     }

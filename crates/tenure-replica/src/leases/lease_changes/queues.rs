@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tenure_state::State;
-use tenure_state::claim::{queue_of, resource_of, resources_above};
+use tenure_state::claim::{is_in_queue, queue_of, resource_of, waits_for};
 use tenure_state::command::LeaseTerms;
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::record::{Event, Record};
@@ -16,7 +16,7 @@ const PAGE_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// The leases that were granted with a resource, sorted by it.
+    /// The leases that were granted with a resource.
     leases: BTreeSet<(Bytes, LeaseId)>,
     /// The queues that keys have left, each with the revision that created the oldest of these keys.
     left: BTreeMap<Bytes, Revision>,
@@ -50,26 +50,17 @@ impl Queues {
     pub(super) fn key_changed(&mut self, event: &Event) -> impl Iterator<Item = LeaseId> {
         let Event { record, prev } = event;
         let before = prev.as_ref().map_or(LeaseId::NONE, |prev| prev.lease);
-        if let Some(prev) = prev.as_ref().filter(|_| record.is_tombstone()) {
-            self.key_left(&prev.key, before, prev.create);
+        if let Some(prev) = prev
+            && let Some(resource) = waits_for(&prev.key, before)
+            && (record.is_tombstone() || !is_in_queue(resource, record))
+        {
+            let oldest = self.left.entry(prev.key.slice_ref(resource)).or_insert(prev.create);
+            *oldest = prev.create.min(*oldest);
         }
         let is_claim = |id: &LeaseId| {
             resource_of(&record.key, *id).is_some_and(|resource| self.leases.contains(&(resource, *id)))
         };
         [before, record.lease].into_iter().filter(move |id| before != record.lease && is_claim(id))
-    }
-
-    /// A key was in the queues for all resources above it.
-    fn key_left(&mut self, key: &Bytes, lease: LeaseId, create: Revision) {
-        let last_up_to = |end: &[u8]| {
-            let last = self.leases.range(..=(key.slice(..end.len()), LeaseId(i64::MAX))).next_back();
-            last.map(|(resource, _)| resource)
-        };
-        // Leases of etcd's clients are not in the list, but they queue for each other.
-        for resource in resources_above(key, last_up_to).cloned().chain(resource_of(key, lease)) {
-            let oldest = self.left.entry(resource).or_insert(create);
-            *oldest = create.min(*oldest);
-        }
     }
 
     /// Returns the leases that hold a resource now, each with this resource.
@@ -87,7 +78,8 @@ impl Queues {
             let page = state.range_page(&range, reading.next.as_ref(), state.revision(), PAGE_MAX);
             let page = page.expect("the present can always be read");
             looks = looks.saturating_sub(page.looks + 1);
-            let keys = reading.oldest.into_iter().chain(page.records);
+            let queued = page.records.into_iter().filter(|record| is_in_queue(&reading.resource, record));
+            let keys = reading.oldest.into_iter().chain(queued);
             reading.oldest = keys.min_by_key(|record| record.create);
             reading.next = page.next;
             if reading.next.is_some() {
@@ -98,7 +90,7 @@ impl Queues {
             let is_new = |record: &Arc<Record>| {
                 record.create >= left && resource_of(&record.key, record.lease).as_ref() == Some(&resource)
             };
-            let holder = oldest.filter(is_new).map(|record| record.lease).filter(|id| !id.is_none());
+            let holder = oldest.filter(is_new).map(|record| record.lease);
             holders.extend(holder.map(|id| (id, resource)));
         }
         holders

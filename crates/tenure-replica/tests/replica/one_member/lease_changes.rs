@@ -124,6 +124,7 @@ fn a_lease_is_reported_when_it_starts_to_hold_its_resource() {
     // Queues that are there before anybody watches.
     member.put("locks/x/config", 0).expect("a put");
     member.grant_all(vec![
+        waiting(9, "locks/x"),
         waiting(1, "locks/x"),
         waiting(2, "locks/x/nested"),
         waiting(3, "locks/x"),
@@ -133,13 +134,13 @@ fn a_lease_is_reported_when_it_starts_to_hold_its_resource() {
     watcher.changes(&mut member);
     let mut reported = |member: &mut Member| watcher.changes(member).0;
     member.write(delete("locks/x/config")).expect("a delete");
-    assert_eq!(reported(&mut member), [1], "a key without a lease was ahead of it");
+    assert_eq!(reported(&mut member), [0; 0], "data is not in the queue");
+    member.revoke(&[9]);
+    assert_eq!(reported(&mut member), [1]);
     member.revoke(&[4]);
     assert_eq!(reported(&mut member), [0; 0], "one that waited gave up");
     member.revoke(&[1]);
-    assert_eq!(reported(&mut member), [0; 0], "a claim on a resource below this one is next");
-    member.revoke(&[2]);
-    assert_eq!(reported(&mut member), [3]);
+    assert_eq!(reported(&mut member), [3], "a claim on a resource below this one is not in the queue");
 
     // Clients of etcd's API.
     for id in [5, 6] {
@@ -155,7 +156,7 @@ fn a_lease_is_reported_when_it_starts_to_hold_its_resource() {
 #[test]
 fn no_change_is_missed_once_a_watcher_knows_where_it_starts() {
     let mut member = Member::start();
-    member.put("locks/x/config", 0).expect("a put");
+    member.grant_all(vec![waiting(2, "locks/x")]);
     member.grant_all(vec![waiting(1, "locks/x")]);
     for ids in (2..=12_000).collect::<Vec<_>>().chunks(1000) {
         member.grant_all(ids.iter().map(|id| waiting(-*id, "locks/y")).collect());
@@ -165,8 +166,8 @@ fn no_change_is_missed_once_a_watcher_knows_where_it_starts() {
         assert!(member.replica.next_deadline(member.now) <= member.now, "it goes on at once");
         member.turn(Vec::new());
     }
-    member.write(delete("locks/x/config")).expect("a delete");
-    assert_eq!(watcher.changes(&mut member), (vec![1], vec![]));
+    member.revoke(&[2]);
+    assert_eq!(watcher.changes(&mut member), (vec![1], vec![2]));
 }
 
 #[test]

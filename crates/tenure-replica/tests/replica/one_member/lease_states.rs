@@ -104,11 +104,17 @@ fn queue(state: &State, resource: &[u8]) -> Vec<Record> {
     keys
 }
 
+fn oldest_claim(state: &State, resource: &[u8]) -> Option<Record> {
+    queue(state, resource)
+        .into_iter()
+        .find(|key| !key.lease.is_none() && key.key == claim_key(resource, key.lease))
+}
+
 /// The naive model. It uses no index. `None` if the lease is due, and about to end.
 fn state_of(state: &State, id: LeaseId, clock: Nanos) -> Option<LeaseState> {
     let (timing, resource) = (state.lease_timing(id)?, &state.lease_terms(id)?.details().resource);
     let holds = |first: &Record| first.lease == id && first.key == claim_key(resource, id);
-    let is_pending = !resource.is_empty() && !queue(state, resource).first().is_some_and(holds);
+    let is_pending = !resource.is_empty() && !oldest_claim(state, resource).as_ref().is_some_and(holds);
     (timing.deadline > clock).then_some(match (timing.usable_until() <= clock, is_pending) {
         (true, _) => LeaseState::Late,
         (false, true) => LeaseState::Pending,
@@ -116,13 +122,10 @@ fn state_of(state: &State, id: LeaseId, clock: Nanos) -> Option<LeaseState> {
     })
 }
 
-/// The leases that have claims, but none that is the oldest key of its lock.
+/// The leases that have claims, but none that is the oldest of its lock.
 fn waiters(state: &State) -> Vec<i64> {
-    let holds = |id: LeaseId, resource: Bytes| {
-        let first =
-            queue(state, &resource).into_iter().find(|key| !key.key[resource.len() + 1..].contains(&b'/'));
-        first.is_some_and(|first| first.key == claim_key(&resource, id))
-    };
+    let holds =
+        |id: LeaseId, resource: Bytes| oldest_claim(state, &resource).is_some_and(|first| first.lease == id);
     let waits = |id: &LeaseId| {
         let mut resources =
             state.lease_keys(*id).into_iter().filter_map(|key| resource_of(&key, *id)).peekable();
@@ -354,8 +357,9 @@ fn ephemeral_claims_share_the_permits_in_their_value() {
 fn a_claim_waits_for_the_rw_mutex_of_etcd_but_not_for_locks_with_longer_names() {
     let mut member = Member::start();
     let reader = "x/read/1700000000000000000";
+    member.grant(9, Nanos::from_secs(60));
     for (key, value) in [(reader, ""), ("x/read/17", ""), ("x/y/9", ""), ("x/y\0next", ""), ("x/y", "3")] {
-        set(&mut member, key, value, 0);
+        set(&mut member, key, value, 9);
     }
     member.grant_all(vec![waiting(1, "x")]);
     assert_waiting(&mut member, &[1]);

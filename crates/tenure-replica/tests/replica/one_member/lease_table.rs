@@ -123,7 +123,7 @@ fn a_lease_is_shown_with_its_times_its_keys_and_its_place() {
 }
 
 #[test]
-fn the_queue_for_a_resource_comes_in_its_order_and_counts_all_keys_below_it() {
+fn the_queue_for_a_resource_comes_in_its_order_and_counts_only_its_claims() {
     let mut member = Member::start();
     member.put("locks/x/config", 0).expect("a put");
     member.grant_all(vec![waiting(9, "locks/x/nested"), waiting(7, "locks/x"), waiting(8, "locks/x")]);
@@ -137,16 +137,15 @@ fn the_queue_for_a_resource_comes_in_its_order_and_counts_all_keys_below_it() {
 
     let queue = LeaseQuery { resource: "locks/x".into(), ..all() };
     let page = member.leases(queue.clone());
-    assert_eq!(places(&page, "locks/x"), [(7, 2), (8, 3), (5, 4), (6, 5)]);
+    assert_eq!(places(&page, "locks/x"), [(7, 0), (8, 1), (5, 2), (6, 3)]);
     let first = member.leases(LeaseQuery { limit: 1, ..queue.clone() });
     assert_eq!(live(&first), [7]);
     let rest = member.leases(LeaseQuery { after: first.next, ..queue.clone() });
-    assert_eq!(places(&rest, "locks/x"), [(8, 3), (5, 4), (6, 5)]);
+    assert_eq!(places(&rest, "locks/x"), [(8, 1), (5, 2), (6, 3)]);
     assert_eq!(rest.next, None);
 
-    member.revoke(&[9]);
-    member.write(delete("locks/x/config")).expect("a delete");
-    assert_eq!(places(&member.leases(queue), "locks/x"), [(7, 0), (8, 1), (5, 2), (6, 3)]);
+    member.revoke(&[7]);
+    assert_eq!(places(&member.leases(queue), "locks/x"), [(8, 0), (5, 1), (6, 2)]);
 }
 
 #[test]

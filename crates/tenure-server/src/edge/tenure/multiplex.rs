@@ -67,6 +67,7 @@ impl calls_server::Calls for Calls {
         }
         let (metadata, mut extensions, requests) = request.into_parts();
         let dispatcher: Dispatcher = extensions.remove().expect("each call of this method gets a dispatcher");
+        dispatcher.connection.require_direct()?;
         let template = Template::new(metadata.as_ref(), extensions);
         let (runner, outputs) = Runner::new(self.ctx.clone(), dispatcher, template);
         let multiplexer = Box::new(Multiplexer {

@@ -65,7 +65,7 @@ impl Service<http::Request<Body>> for Transactions {
             return Box::pin(ready(Ok(Status::unimplemented(text).into_http())));
         }
         let service = self.clone();
-        let run = tower::service_fn(move |request| ready(Ok(service.run(request))));
+        let run = tower::service_fn(move |request| ready(service.run(request)));
         let mut grpc = Grpc::new(SmallCodec::default())
             .accept_compressed(CompressionEncoding::Gzip)
             .max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -78,9 +78,13 @@ impl Transactions {
         Transactions { ctx }
     }
 
-    fn run(&self, request: Request<Streaming<RunRequest>>) -> Response<BoxStream<TxnResponse>> {
+    fn run(
+        &self,
+        request: Request<Streaming<RunRequest>>,
+    ) -> Result<Response<BoxStream<TxnResponse>>, Status> {
         let (metadata, mut extensions, requests) = request.into_parts();
-        let dispatcher = extensions.remove().expect("each call of this method gets a dispatcher");
+        let dispatcher: Dispatcher = extensions.remove().expect("each call of this method gets a dispatcher");
+        dispatcher.connection.require_direct()?;
         let (mut head, ()) = http::Request::default().into_parts();
         head.uri = http::Uri::from_static(TXN);
         head.headers = metadata.into_headers();
@@ -93,7 +97,7 @@ impl Transactions {
         let running = Box::new(Running { ctx, stopped, dispatcher, head, requests, response: None });
         let data =
             stream::try_unfold(running, async |mut running| Ok(Some((running.next().await?, running))));
-        encoded_body::respond(encoded_body::of(data))
+        Ok(encoded_body::respond(encoded_body::of(data)))
     }
 }
 

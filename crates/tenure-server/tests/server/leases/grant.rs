@@ -79,9 +79,9 @@ async fn a_held_resource_is_refused_and_its_holder_is_named() {
         })
         .collect();
     let held = "resource locks/a is held by node-1 (lease 0000000000000001)".to_owned();
-    let expected = [Some((9, held, Some(1))), Some((9, "resource locks/b is held".to_owned(), None)), None];
+    let expected = [Some((9, held, Some(1))), None, None];
     assert_eq!(refusals, expected);
-    assert_eq!(served.keys().await, ["locks/a/1", "locks/b/x", "locks/c/4"]);
+    assert_eq!(served.keys().await, ["locks/a/1", "locks/b/3", "locks/b/x", "locks/c/4"]);
 }
 
 #[tokio::test]

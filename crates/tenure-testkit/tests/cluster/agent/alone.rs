@@ -95,7 +95,7 @@ fn a_start_during_any_outage_answers_promptly_with_the_age() {
                 assert!(agent.get(path).await.status >= 500, "{path}");
             }
             assert_eq!(agent.put("/v1/session/create", json!({})).await.status, 500);
-            let check = agent.request("GET", "/api/v1/session/check");
+            let check = agent.request("GET", "/api/v1/namespaces/shop/session/check");
             assert_eq!(check.header("Cookie", "session=-_v7-_v7-_v7-_v7-_v7-w").send().await.status, 503);
             for file in fs::read_dir(agent.state_file("copy")).unwrap().flatten() {
                 assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);

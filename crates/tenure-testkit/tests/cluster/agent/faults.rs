@@ -124,7 +124,7 @@ fn a_full_store_refuses_writes_and_keeps_reads() {
         wait_for_ids(&agent, "web", &["1"]).await;
         cluster.fill_store().await;
         agent.put("/api/v1/config/shop", json!({"a": 1})).await.fails(507, "space exceeded");
-        agent.request("POST", "/api/v1/sessions").send().await.fails(507, "space exceeded");
+        agent.request("POST", "/api/v1/namespaces/shop/sessions").send().await.fails(507, "space exceeded");
         register(&agent, with_ttl("2")).await;
         wait_for_log(&cluster, "a", "space exceeded").await;
         assert_eq!(ids(&agent, "web?passing").await, ["1"]);

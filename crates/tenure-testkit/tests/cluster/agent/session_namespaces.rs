@@ -11,7 +11,6 @@ use tokio::time::sleep;
 use super::{HOUR, SECOND};
 use crate::clients::call_count;
 
-const PLAIN: &str = "/api/v1";
 const SHOP: &str = "/api/v1/namespaces/shop";
 const WIKI: &str = "/api/v1/namespaces/wiki";
 
@@ -39,10 +38,10 @@ fn a_token_works_only_on_the_routes_of_its_namespace() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let agent = cluster.agent("a").await;
-        for base in [SHOP, WIKI, PLAIN] {
+        for base in [SHOP, WIKI] {
             let token = create(&agent, base).await;
             let id = check(&agent, base, &token).await.ok().header("Tenure-Session").unwrap().to_owned();
-            for other in [SHOP, WIKI, PLAIN].into_iter().filter(|other| *other != base) {
+            for other in [SHOP, WIKI].into_iter().filter(|other| *other != base) {
                 assert_eq!(check(&agent, other, &token).await.status, 401);
                 for method in ["GET", "PATCH", "DELETE"] {
                     own(&agent, method, other, &token).send().await.fails(401, "has ended");
@@ -54,8 +53,9 @@ fn a_token_works_only_on_the_routes_of_its_namespace() {
             agent.delete(&format!("{base}/sessions/{id}")).await.ok();
             assert_eq!(check(&agent, base, &token).await.status, 401);
         }
-        assert_eq!(cluster.log("a").matches("no namespace").count(), 1);
-        let token = create(&agent, PLAIN).await;
+        let token = create(&agent, SHOP).await;
+        assert_eq!(check(&agent, "/api/v1", &token).await.status, 404);
+        assert_eq!(agent.request("POST", "/api/v1/sessions").send().await.status, 405);
         check(&agent, "/api/v1/namespaces/a%2Fb", &token).await.fails(400, "invalid namespace");
         assert!([400, 404].contains(&check(&agent, "/api/v1/namespaces/", &token).await.status));
     });
@@ -66,7 +66,7 @@ fn namespaces_are_listed_in_pages_without_foreign_keys() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let agent = cluster.agent("a").await;
-        for base in [SHOP, SHOP, WIKI, PLAIN, "/api/v1/namespaces/shop-eu"] {
+        for base in [SHOP, SHOP, WIKI, "/api/v1/namespaces/shop-eu"] {
             create(&agent, base).await;
         }
         for key in ["", "/", "shop", "a b/sessions/1", "other/key"] {
@@ -211,7 +211,6 @@ fn a_check_ignores_the_method_and_what_a_proxy_appends() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let agent = cluster.agent("a").await;
-        let foreign = create(&agent, WIKI).await;
         let suffixes = [
             "",
             "/",
@@ -224,8 +223,8 @@ fn a_check_ignores_the_method_and_what_a_proxy_appends() {
             "/?namespace=wiki",
             "/../../../wiki/session/check",
         ];
-        for base in [SHOP, PLAIN] {
-            let token = create(&agent, base).await;
+        for (base, other) in [(SHOP, WIKI), (WIKI, SHOP)] {
+            let (token, foreign) = (create(&agent, base).await, create(&agent, other).await);
             for method in ["DELETE", "POST", "OPTIONS", "PROPFIND", "GET"] {
                 for suffix in suffixes {
                     for (token, expected) in [(&token, (200, Some("ann"))), (&foreign, (401, None))] {

@@ -88,7 +88,8 @@ fn the_age_of_a_set_includes_the_time_before_the_silence_was_noticed() {
 fn an_observer_learns_that_its_leader_is_gone() {
     simulate(async || {
         let (cluster, client) = start().await;
-        client.put(Put::new("db/1", "old")).await.unwrap();
+        let lease = client.grant(3600 * SECOND).await.unwrap().id;
+        client.put(Put::new(format!("db/{}", lease.0), "old").lease(lease)).await.unwrap();
         let mut observer = client.observe("db");
         assert!(observer.next().await.unwrap().is_some());
         let (next, ()) =

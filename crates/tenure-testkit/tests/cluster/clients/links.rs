@@ -15,17 +15,15 @@ fn a_forgotten_connection_fails_no_call() {
             let client = cluster.client("a");
             put(&client, "first").await;
             for firewall in [Firewall::Drops, Firewall::Resets] {
-                for writer in [client.clone(), client.with_write_ids()] {
-                    sleep(6 * SECOND).await;
-                    cluster.forget_connections("a", firewall);
-                    put(&writer, "v").await;
-                }
+                sleep(6 * SECOND).await;
+                cluster.forget_connections("a", firewall);
+                put(&client, "v").await;
                 cluster.forget_connections("a", firewall);
                 client.get(Get::key("k")).await.unwrap();
                 cluster.forget_connections("a", firewall);
                 drop(client.watch(Watch::key("k")).await.unwrap());
             }
-            assert_eq!(version(&cluster).await, 5);
+            assert_eq!(version(&cluster).await, 3);
         });
     }
 }
@@ -34,7 +32,7 @@ fn a_forgotten_connection_fails_no_call() {
 fn large_messages_cross_a_slow_link_once() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let client = cluster.patient_client("a").with_write_ids();
+        let client = cluster.patient_client("a");
         cluster.throttle("a", 100_000);
         put(&client, &"v".repeat(1_000_000)).await;
         client.get(Get::key("k")).await.unwrap();

@@ -77,7 +77,7 @@ fn only_a_busy_client_has_a_stream() {
 fn small_calls_of_all_listed_methods_use_the_stream() {
     simulate(async || {
         let (cluster, client) = start().await;
-        let client = client.with_write_ids().for_releases();
+        let client = client.for_releases();
         let listed = async {
             put(&client, "v").await;
             get(&client).await;
@@ -178,7 +178,7 @@ fn a_full_store_fails_only_the_write() {
 
 #[test]
 fn a_failed_probe_delays_no_call_and_is_repeated_less_and_less() {
-    for route in [MultiplexRoute::Missing, MultiplexRoute::Silent] {
+    for route in [MultiplexRoute::Passes, MultiplexRoute::Missing, MultiplexRoute::Silent] {
         simulate(async move || {
             let (cluster, client) = start_with_proxy(1, route).await;
             let mut counts = Vec::new();
@@ -198,70 +198,26 @@ fn a_failed_probe_delays_no_call_and_is_repeated_less_and_less() {
 }
 
 #[test]
-fn a_stream_is_replaced_without_a_gap_before_it_is_old_or_large() {
-    for (value_len, pause) in [(1, SECOND / 15), (3000, Duration::ZERO)] {
-        simulate(async move || {
-            let (cluster, client) = start_with_proxy(1, MultiplexRoute::LimitsBytes(512 << 10)).await;
-            let client = client.with_write_ids();
-            let writes = async {
-                for _ in 0..300 {
-                    put(&client, &"v".repeat(value_len)).await;
-                    sleep(pause).await;
-                }
-            };
-            assert_eq!(multiplexed_in(&cluster, writes).await, 300);
-            assert_eq!((opened_count(&cluster), cluster.stream_count("proxy", STREAM)), (3, 1));
-        });
-    }
-}
-
-#[test]
-fn unrepeatable_writes_use_only_young_streams() {
+fn a_busy_client_keeps_its_stream() {
     simulate(async || {
         let (cluster, client) = start().await;
-        for _ in 0..2 {
-            sleep(SECOND).await;
-            assert_eq!(multiplexed_in(&cluster, get(&client)).await, 1);
-        }
-        assert_eq!(multiplexed_in(&cluster, put(&client, "v")).await, 0);
-        make_busy(&client).await;
-        let writes = async {
-            for _ in 0..100 {
-                put(&client, "v").await;
-                sleep(MOMENT).await;
+        let reads = async {
+            for _ in 0..300 {
+                client.get(Get::key("k".repeat(3000))).await.unwrap();
+                sleep(SECOND / 15).await;
             }
         };
-        assert_eq!(multiplexed_in(&cluster, writes).await, 100, "each successor is ready in time");
+        assert_eq!(multiplexed_in(&cluster, reads).await, 300);
     });
 }
 
 #[test]
-fn a_burst_stays_within_the_bytes_of_a_stream() {
+fn a_proxy_sees_each_call() {
     simulate(async || {
-        let (cluster, client) = start_with_proxy(1, MultiplexRoute::LimitsBytes(512 << 10)).await;
-        let value = "v".repeat(4000);
-        join_all((0..150).map(|_| put(&client, &value))).await;
-        assert_eq!(version(&cluster).await, 150);
-    });
-}
-
-#[test]
-fn writes_succeed_while_a_proxy_drains_their_connection() {
-    simulate(async || {
-        let (cluster, client) = start_with_proxy(1, MultiplexRoute::Drains).await;
-        put(&client, "multiplexed").await;
-        put(&client.without_multiplexing(), "ordinary").await;
-        assert_eq!(version(&cluster).await, 2);
-    });
-}
-
-#[test]
-fn behind_a_named_proxy_only_repeatable_calls_use_the_stream() {
-    simulate(async || {
-        let (cluster, client) = start_with_proxy(1, MultiplexRoute::NamesProxy).await;
+        let (cluster, client) = start_with_proxy(1, MultiplexRoute::Passes).await;
+        assert_eq!(opened_count(&cluster), 1);
         assert_eq!(multiplexed_in(&cluster, put(&client, "v")).await, 0);
-        assert_eq!(multiplexed_in(&cluster, put(&client.with_write_ids(), "v")).await, 1);
-        assert_eq!(multiplexed_in(&cluster, get(&client)).await, 1);
+        assert_eq!(multiplexed_in(&cluster, get(&client)).await, 0);
     });
 }
 
@@ -293,27 +249,22 @@ fn a_member_that_only_confirms_cancellations_loses_the_stream() {
 }
 
 #[test]
-fn a_cut_stream_leaves_the_outcome_of_a_write_unknown_whatever_its_status() {
-    for has_id in [false, true] {
-        simulate(async move || {
-            let (cluster, client) = start().await;
-            let writer = if has_id { client.with_write_ids() } else { client.clone() };
-            assert!(cluster.silence_stream("a", STREAM));
-            let cut = async {
-                sleep(MOMENT).await;
-                assert!(cluster.cut_streams("a", STREAM));
-            };
-            let (written, (), ()) = tokio::join!(writer.put(Put::new("k", "v")), get(&client), cut);
-            let error = written.err().map(|error| (error.is_unknown(), error.code()));
-            assert_eq!(error, (!has_id).then_some((true, None)));
-            assert_eq!(version(&cluster).await, 1);
-            for stream_count in [0, 1] {
-                make_busy(&client).await;
-                assert_eq!(cluster.stream_count("a", STREAM), stream_count);
-                sleep(10 * SECOND).await;
-            }
-        });
-    }
+fn a_write_on_a_cut_stream_is_applied_once() {
+    simulate(async || {
+        let (cluster, client) = start().await;
+        assert!(cluster.silence_stream("a", STREAM));
+        let cut = async {
+            sleep(MOMENT).await;
+            assert!(cluster.cut_streams("a", STREAM));
+        };
+        tokio::join!(put(&client, "v"), get(&client), cut);
+        assert_eq!(version(&cluster).await, 1);
+        for stream_count in [0, 1] {
+            make_busy(&client).await;
+            assert_eq!(cluster.stream_count("a", STREAM), stream_count);
+            sleep(10 * SECOND).await;
+        }
+    });
 }
 
 #[test]
@@ -362,26 +313,23 @@ fn a_client_outlives_the_runtime_of_its_connection() {
 
 #[test]
 fn calls_leave_a_failed_member_and_writes_are_applied_once() {
-    for endpoints in [&["m1", "m2", "m3"][..], &["proxy"]] {
-        for fault in [TestCluster::pause, TestCluster::kill, TestCluster::hang_disk] {
-            simulate(async move || {
-                let cluster = TestCluster::start(3).await;
-                cluster.proxy("proxy", &[]);
-                let options = Options { request_timeout: 10 * SECOND, ..Options::default() };
-                let client = cluster.client_with("a", endpoints, options).with_write_ids();
-                make_busy(&client).await;
-                put(&client, "before").await;
-                let counts = cluster
-                    .members()
-                    .iter()
-                    .map(|member| cluster.metric(member, "tenure_multiplexed_calls_total"));
-                let at = join_all(counts).await.iter().position(|count| *count > 0.0).unwrap();
-                fault(&cluster, cluster.members()[at]);
-                for _ in 0..3 {
-                    tokio::join!(put(&client, "during"), get(&client));
-                }
-                assert_eq!(client.get(Get::key("k")).await.unwrap().kvs[0].version, 4);
-            });
-        }
+    for fault in [TestCluster::pause, TestCluster::kill, TestCluster::hang_disk] {
+        simulate(async move || {
+            let cluster = TestCluster::start(3).await;
+            let options = Options { request_timeout: 10 * SECOND, ..Options::default() };
+            let client = cluster.client_with("a", &["m1", "m2", "m3"], options);
+            make_busy(&client).await;
+            put(&client, "before").await;
+            let counts = cluster
+                .members()
+                .iter()
+                .map(|member| cluster.metric(member, "tenure_multiplexed_calls_total"));
+            let at = join_all(counts).await.iter().position(|count| *count > 0.0).unwrap();
+            fault(&cluster, cluster.members()[at]);
+            for _ in 0..3 {
+                tokio::join!(put(&client, "during"), get(&client));
+            }
+            assert_eq!(client.get(Get::key("k")).await.unwrap().kvs[0].version, 4);
+        });
     }
 }

@@ -50,7 +50,7 @@ fn web_sessions_watches_and_writes_with_ids_do_not_fail() {
             simulate(async move || {
                 let cluster = start(proxies).await;
                 let client = cluster.client_with("a", proxies, Options::default());
-                let sessions = WebSessions::new(client.clone());
+                let sessions = WebSessions::with_namespace(client.clone(), "shop").unwrap();
                 fault(&cluster, cluster.followers().await[0]);
                 for _ in 0..3 {
                     let (_, session) = sessions.create(Content::default(), None).await.unwrap();
@@ -60,7 +60,7 @@ fn web_sessions_watches_and_writes_with_ids_do_not_fail() {
                     assert!(sessions.end(token.id()).await.unwrap());
 
                     let mut watcher = client.watch(Watch::key("k")).await.unwrap();
-                    put(&client.with_write_ids(), "v").await;
+                    put(&client, "v").await;
                     timeout(RECOVERY_TIME_MAX, next_event(&mut watcher)).await.unwrap();
                 }
                 assert_eq!(version(&cluster).await, 3);

@@ -20,7 +20,7 @@ fn a_write_survives_the_failure_of_its_member_and_is_applied_once() {
                 let member = if is_leader { cluster.leader().await } else { cluster.followers().await[0] };
                 let mut members = cluster.members().to_vec();
                 members.sort_by_key(|other| *other != member);
-                let client = cluster.client_with("a", &members, Options::default()).with_write_ids();
+                let client = cluster.client_with("a", &members, Options::default());
                 put(&client, "before").await;
                 fault(&cluster, member);
                 put(&client, "during").await;
@@ -41,7 +41,7 @@ fn a_write_is_not_repeated_from_or_to_an_endpoint_that_drops_its_id() {
             let cluster = TestCluster::start(1).await;
             cluster.proxy("drops", WRITE_ID_HEADERS);
             cluster.proxy("passes", &[]);
-            let client = cluster.client_with("a", &endpoints, Options::default()).with_write_ids();
+            let client = cluster.client_with("a", &endpoints, Options::default());
             put(&client, "before").await;
             cluster.pause(endpoints[0]);
             assert!(client.put(Put::new("k", "during")).await.unwrap_err().is_unknown());
@@ -56,7 +56,7 @@ fn writes_share_a_recent_count_and_remember_that_there_is_none() {
         simulate(async move || {
             let cluster = TestCluster::start(1).await;
             cluster.proxy("proxy", dropped);
-            let client = cluster.client_with("a", &["proxy"], Options::default()).with_write_ids();
+            let client = cluster.client_with("a", &["proxy"], Options::default());
             let before = call_count(&cluster, "Status").await;
             for _ in 0..3 {
                 join_all((0..5).map(|_| put(&client, "concurrent"))).await;
@@ -73,7 +73,7 @@ fn the_deadline_of_a_repeated_grant_counts_from_its_first_attempt() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let client = cluster.client("a");
-        put(&client.with_write_ids(), "v").await;
+        put(&client, "v").await;
         cluster.delay("a", 60 * SECOND);
         let lose_the_response = async {
             sleep(2 * SECOND).await;
@@ -91,7 +91,7 @@ fn an_outdated_id_is_replaced_only_if_no_attempt_is_lost() {
     for is_lost in [false, true] {
         simulate(async move || {
             let cluster = TestCluster::start(1).await;
-            let client = cluster.client("a").with_write_ids();
+            let client = cluster.client("a");
             for _ in 0..3 {
                 put(&client, "old").await;
             }

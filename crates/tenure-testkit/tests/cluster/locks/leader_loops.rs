@@ -117,3 +117,40 @@ fn work_is_told_at_risk_and_runs_again_in_the_next_term() {
         assert_eq!(in_time("it leads again", led).await.unwrap(), Some(2));
     });
 }
+
+#[test]
+fn a_dropped_loop_lets_its_lock_expire_because_tasks_of_its_work_may_still_run() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.patient_client("a");
+        timeout(SECOND, candidate(&client).lead("a", "me", async |_: &Lock| pending::<()>().await))
+            .await
+            .unwrap_err();
+        assert_lock_expires(&client).await;
+    });
+}
+
+#[test]
+fn after_a_long_outage_a_candidate_does_not_wait_for_its_own_old_lease() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.client("a");
+        let mut term_count = 0;
+        let work = async |_: &Lock| {
+            term_count += 1;
+            if term_count == 1 {
+                cluster.kill("m1");
+                pending::<()>().await;
+            }
+            Instant::now()
+        };
+        let restart = async {
+            sleep(200 * SECOND).await;
+            cluster.restart("m1");
+            Instant::now()
+        };
+        let (led, restarted) =
+            tokio::join!(candidate(&client).ttl(60 * SECOND).lead("a", "me", work), restart);
+        assert!(led.unwrap() - restarted < 10 * SECOND);
+    });
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use tenure_client::{Lock, LockError, LockRequest};
 use tenure_testkit::{TestCluster, in_time, simulate};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::{only_these_live, open, queued};
 
@@ -141,12 +141,11 @@ fn work_does_not_wait_for_its_own_lock() {
 }
 
 #[test]
-fn work_can_limit_the_wait_for_its_own_exclusive_lock() {
+fn work_does_not_wait_for_its_own_exclusive_lock() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let session = open(&cluster.patient_client("a")).await;
-        let work =
-            async |_: &Lock| timeout(Duration::from_secs(1), session.lock("a").acquire()).await.is_err();
+        let work = async |_: &Lock| matches!(session.lock("a").acquire().await, Err(LockError::Deadlock));
         assert!(session.lock("a").run(work).await.unwrap());
     });
 }

@@ -71,7 +71,7 @@ fn processes_back_off_after_a_conflict() {
 fn requests_of_the_middleware_need_one_write_each() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let store = Arc::new(TowerStore::new(process(&cluster, "a")));
+        let store = Arc::new(TowerStore::new(process(&cluster, "a")).without_users());
         let request = |id| Session::new(id, Arc::clone(&store), None);
         let save = async |id, entry: u32| {
             let request = request(id);
@@ -177,7 +177,7 @@ fn a_change_that_repeats_the_previous_one_overwrites_another_process() {
 fn a_request_of_the_middleware_can_clear_the_data_and_set_the_expiry() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let store = Arc::new(TowerStore::new(process(&cluster, "a")));
+        let store = Arc::new(TowerStore::new(process(&cluster, "a")).without_users());
         let idle = |seconds| Some(Expiry::OnInactivity(Duration::from_secs(seconds).try_into().unwrap()));
         let request = |id| Session::new(id, Arc::clone(&store), idle(5));
         let first = request(None);

@@ -26,9 +26,9 @@ struct Site {
 
 impl Site {
     async fn on(cluster: &TestCluster) -> Site {
-        cluster.add_user("ann", ["/sessions/", "/sessions-by-user/"].map(KeyRange::prefix)).await;
+        cluster.add_user("ann", [KeyRange::prefix("/web-sessions/shop/")]).await;
         let client = cluster.user("ann");
-        let sessions = WebSessions::new(client.clone());
+        let sessions = super::shop(client.clone());
         let store = Arc::new(TowerStore::new(sessions.clone()).user_in("user").lifetime(24 * HOUR));
         let first = Session::new(None, Arc::clone(&store), Some(idle(HOUR)));
         save(&first, "user", "ann").await;
@@ -183,7 +183,7 @@ fn removed_entries_do_not_pile_up() {
             save(&site.request().await, &name, true).await;
             remove(&site.request().await, &name).await;
         }
-        let stored = site.client.get(Get::prefix("/sessions/")).await.expect("read").kvs;
+        let stored = site.client.get(Get::prefix("/web-sessions/shop/sessions/")).await.expect("read").kvs;
         assert!(!String::from_utf8_lossy(&stored[0].value).contains("nonce-0"));
     });
 }

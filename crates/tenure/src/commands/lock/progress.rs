@@ -6,7 +6,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use tenure_agent::reports::locks::is_claim;
 use tenure_client::{
     Client, Get, LeaseId, LockQueue, Session, claim_key,
     leases::{Lease, ListRequest},
@@ -53,7 +52,7 @@ pub async fn report(client: &Client, name: &Bytes, waiter: &Session, is_quiet: b
         {
             seen = Some(first.create_revision);
             queue_len = queue.places().len();
-            let holder = describe(client, name, &first).await;
+            let holder = describe(client, &first).await;
             let place = ordinal(place);
             print::note(&format!("waiting for {}: {holder}; you are {place}", shown(name)));
         }
@@ -74,7 +73,7 @@ pub fn lock_wait(session: &Session) -> Option<String> {
 /// Who holds a lock that was not free.
 pub async fn holder(client: &Client, name: &Bytes) -> String {
     match client.first_holder(name.clone()).await {
-        Ok(Some(first)) => describe(client, name, &first).await,
+        Ok(Some(first)) => describe(client, &first).await,
         _ => "held by someone else".to_owned(),
     }
 }
@@ -85,10 +84,7 @@ fn place(queue: &LockQueue, own_key: &Bytes) -> Option<u32> {
     u32::try_from(ahead + 1).ok()
 }
 
-async fn describe(client: &Client, name: &Bytes, first: &KeyValue) -> String {
-    if !is_claim(name, first) {
-        return format!("the key {} exists", shown(&first.key));
-    }
+async fn describe(client: &Client, first: &KeyValue) -> String {
     let request = ListRequest { ids: vec![first.lease], ..ListRequest::default() };
     match client.list_leases(request).await.ok().and_then(|mut page| page.leases.pop()) {
         Some(lease) => present(&lease),

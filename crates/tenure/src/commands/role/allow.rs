@@ -74,7 +74,7 @@ async fn needed(client: &Client, features: &Features, access: Type) -> Result<Pe
 }
 
 fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
-    let Features { service, config, job, lock, election, session_namespace, sessions, node, consul, list: _ } =
+    let Features { service, config, job, lock, election, session_namespace, node, consul, list: _ } =
         features;
     let mut keys = Vec::new();
     for name in service {
@@ -91,9 +91,6 @@ fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
     }
     for name in session_namespace {
         keys.push(web_session::namespace_key_range(name)?);
-    }
-    if *sessions {
-        keys.extend(web_session::key_ranges());
     }
     for name in node {
         services::check_name(name)?;

@@ -20,20 +20,13 @@ pub fn start(programs: &mut Programs) -> Result<()> {
     for (user, device) in
         [("alice", "Firefox on Linux"), ("alice", "Safari on iPhone"), ("bob", "Chrome on Windows")]
     {
-        // Commands find sessions both with and without `--namespace`.
-        for namespace in [Some("shop"), None] {
-            programs
-                .start(user, async move |program_run| browse(program_run, namespace, user, device).await)?;
-        }
+        programs.start(user, async move |program_run| browse(program_run, user, device).await)?;
     }
     Ok(())
 }
 
-async fn browse(program_run: ProgramRun, namespace: Option<&str>, user: &str, device: &str) -> Result<Crash> {
-    let sessions = match namespace {
-        Some(namespace) => WebSessions::with_namespace(program_run.client, namespace)?,
-        None => WebSessions::new(program_run.client),
-    };
+async fn browse(program_run: ProgramRun, user: &str, device: &str) -> Result<Crash> {
+    let sessions = WebSessions::with_namespace(program_run.client, "shop")?;
     let data = Map::from_iter([("device".to_owned(), device.into()), ("page".to_owned(), PAGES[0].into())]);
     let (token, _) =
         sessions.create(Content { user: user.to_owned(), idle: IDLE, data }, Some(LIFETIME)).await?;

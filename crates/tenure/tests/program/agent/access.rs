@@ -159,11 +159,15 @@ fn an_agent_without_a_login_needs_no_token_but_obeys_a_known_one() {
 }
 
 #[test]
-fn the_read_token_sees_no_keys_of_web_sessions() {
+fn the_read_token_sees_no_keys_of_web_sessions_without_a_namespace() {
     let server = Server::start();
     let agent = Agent::start(&server.admin(), &[]);
-    let session = agent.request("POST", "/api/v1/sessions").json(&json!({"user": "alice"})).send().json();
-    let (id, lease) = (session["id"].as_str().expect("an ID"), session["lease"].as_str().expect("a lease"));
+    let (id, lease) =
+        ("0123456789abcdef0123456789abcdef", server.admin().done(&["lease", "grant", "1h", "-o", "name"]));
+    let lease = lease.trim();
+    for key in [format!("/sessions/{id}"), format!("/sessions-by-user/alice/{id}")] {
+        server.admin().done(&["put", &key, "{}", "--lease", lease]);
+    }
     server.admin().done(&["put", "/t", "after the sessions"]);
     let read = |path: &str| {
         agent.anonymous("GET", &format!("/api/v1/{path}")).header("Tenure-Token", &agent.token("read")).send()

@@ -43,14 +43,14 @@ fn locks_are_listed_by_name_or_by_their_queues() {
         let client = admin.client();
         grant(&client, 12).await;
         client.put(Put::new("pool", "2")).await.expect("permits");
-        client.put(Put::new("blocked/key", "v")).await.expect("a key");
+        client.put(Put::new("data/key", "v")).await.expect("a key");
         let locks = [
             ("a/b", 1, ""),
             ("a", 2, ""),
             ("long", 11, ""),
             ("readers", 12, SHARED),
             ("pool", 3, PERMITTED),
-            ("blocked", 2, ""),
+            ("data", 1, ""),
         ];
         for (lock, count, value) in locks {
             for id in 1..=count {
@@ -66,7 +66,14 @@ fn locks_are_listed_by_name_or_by_their_queues() {
     assert_eq!(agent.get("/api/v1/locks").json(), admin.json(&["lock", "ls"]));
     assert_eq!(
         listed(""),
-        json!([["a", 1, 1], ["a/b", 1, 0], ["long", 1, 10], ["pool", 2, 1], ["readers", 12, 0]])
+        json!([
+            ["a", 1, 1],
+            ["a/b", 1, 0],
+            ["data", 1, 0],
+            ["long", 1, 10],
+            ["pool", 2, 1],
+            ["readers", 12, 0]
+        ])
     );
     assert_eq!(listed("prefix=a/"), json!([["a/b", 1, 0]]));
     assert_eq!(listed("contended"), json!([["long", 1, 10], ["pool", 2, 1], ["a", 1, 1]]));

@@ -6,19 +6,20 @@ use crate::harness::{Agent, Endpoints, Reply, Request, Server, run_with_input, w
 
 /// Returns its token.
 fn create(agent: &Agent, session: Value) -> String {
-    let created = agent.request("POST", "/api/v1/sessions").json(&session).send();
+    let created = agent.request("POST", "/api/v1/namespaces/shop/sessions").json(&session).send();
     assert_eq!(created.status, 201, "{}", created.text());
     created.json()["token"].as_str().expect("a token").to_owned()
 }
 
 fn own(agent: &Agent, method: &str, path: &str, token: &str) -> Request {
     agent
-        .request(method, &format!("/api/v1/session{path}"))
+        .request(method, &format!("/api/v1/namespaces/shop/session{path}"))
         .header("Authorization", &format!("Bearer {token}"))
 }
 
 fn check(agent: &Agent, token: &str) -> Reply {
-    let request = agent.anonymous("GET", "/api/v1/session/check").header("Authorization", "Basic YTpi");
+    let request =
+        agent.anonymous("GET", "/api/v1/namespaces/shop/session/check").header("Authorization", "Basic YTpi");
     request.header("Cookie", &format!("xsession=1; théme=dark; session={token}")).send()
 }
 
@@ -34,7 +35,8 @@ fn cookies_can_be_joined_with_commas() {
         // The value of another cookie cannot replace the session.
         format!("search=tea,session={bob}; session={alice}"),
     ] {
-        let reply = agent.anonymous("GET", "/api/v1/session/check").header("Cookie", &cookies).send();
+        let reply =
+            agent.anonymous("GET", "/api/v1/namespaces/shop/session/check").header("Cookie", &cookies).send();
         assert_eq!(reply.ok().header("Tenure-User"), Some("alice"), "{cookies}");
     }
 }
@@ -60,14 +62,14 @@ fn a_session_is_changed_rotated_and_ended() {
     check(&agent, &format!("{token}; session={new}")).ok();
     assert_eq!(own(&agent, "GET", "?touch", new).send().json()["token"], Value::Null);
     assert!(
-        run_with_input(server.command(&["session", "get"]), new)
+        run_with_input(server.command(&["session", "get", "--namespace=shop"]), new)
             .1
             .contains(rotated["id"].as_str().expect("an ID"))
     );
     assert_eq!(own(&agent, "DELETE", "", new).send().json(), json!({"ended": 1}));
     assert_eq!(check(&agent, new).status, 401);
     own(&agent, "GET", "", new).send().fails(401, "has ended");
-    agent.get("/api/v1/session").fails(401, "in the cookie `session`");
+    agent.get("/api/v1/namespaces/shop/session").fails(401, "in the cookie `session`");
     assert!(!agent.process.stderr.text().contains(new) && !agent.get("/metrics").text().contains(new));
 
     for (session, why) in [
@@ -78,7 +80,7 @@ fn a_session_is_changed_rotated_and_ended() {
         (json!({"usr": "alice"}), "field usr: is unknown"),
         (json!({"data": {"a": "b".repeat(70_000)}}), "the limit is 65536"),
     ] {
-        agent.request("POST", "/api/v1/sessions").json(&session).send().fails(400, why);
+        agent.request("POST", "/api/v1/namespaces/shop/sessions").json(&session).send().fails(400, why);
     }
 }
 
@@ -98,11 +100,10 @@ fn strict_sessions_work_once_the_cluster_allows_their_cache() {
     let server = Server::start();
     let agent = Agent::start(&server, &["--strict-sessions"]);
     let token = create(&agent, json!({"user": "alice"}));
-    check(&agent, &token).fails(503, "tenure cache allow /sessions/");
-    server.done(&["cache", "allow", "/sessions/"]);
+    server.done(&["cache", "allow", "/web-sessions/shop/sessions/"]);
     wait_for("the session passes", || check(&agent, &token).status == 200);
-    assert!(agent.get("/api/v1/sessions?user=alice").json()[0]["id"].is_string());
-    assert_eq!(agent.delete("/api/v1/sessions?user=alice").json(), json!({"ended": 1}));
+    assert!(agent.get("/api/v1/namespaces/shop/sessions?user=alice").json()[0]["id"].is_string());
+    assert_eq!(agent.delete("/api/v1/namespaces/shop/sessions?user=alice").json(), json!({"ended": 1}));
     assert_ne!(check(&agent, &token).status, 200);
 }
 

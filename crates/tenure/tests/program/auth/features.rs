@@ -17,7 +17,7 @@ fn the_table_in_the_guide_lists_what_each_option_grants() {
     let guide = include_str!("../../../../../docs/reference/permissions.md");
     let table = guide.lines().skip_while(|line| !line.starts_with("| feature | option |")).skip(2);
     let rows: Vec<_> = table.take_while(|line| !line.is_empty()).map(|row| row.replace('`', "")).collect();
-    assert_eq!(rows.len(), 11);
+    assert_eq!(rows.len(), 10);
     for row in rows {
         let cells: Vec<_> = row.split('|').map(str::trim).collect();
         let [_, _, option, access, keys, _] = cells[..] else { panic!("{row}") };
@@ -74,7 +74,7 @@ fn a_user_gets_only_the_named_features_and_errors_name_the_command() {
         "cron run j --every @daily -- true",
         "service ls",
         "service watch web",
-        "session create alice",
+        "session create alice --namespace=shop",
     ] {
         let (code, said) = refused(&bob, &words(line));
         assert!(code == Some(1) && said.contains("`tenure role allow`"), "{line}: {said}");

@@ -46,14 +46,18 @@ fn long_running_commands_log_in_again() {
 
 #[test]
 fn sessions_of_visitors_are_kept_by_a_user() {
-    let server = start_with_users(&[], &["/sessions/", "/sessions-by-user/"]);
+    let server = start_with_users(&[], &["/web-sessions/shop/"]);
     // Their --user is the visitor.
-    let token = server.user("ann").done(&["session", "create", "alice", "-o", "name"]);
-    assert!(server.user("ann").done(&["session", "ls", "alice"]).contains("  alice  "));
-    let (code, _, said) = run_with_input(server.user("ann").command(&["session", "get"]), &token);
+    let token = server.user("ann").done(&["session", "--namespace=shop", "create", "alice", "-o", "name"]);
+    assert!(server.user("ann").done(&["session", "--namespace=shop", "ls", "alice"]).contains("  alice  "));
+    let (code, _, said) =
+        run_with_input(server.user("ann").command(&["session", "--namespace=shop", "get"]), &token);
     assert_eq!(code, Some(0), "{said}");
-    assert_eq!(server.user("ann").done(&["session", "end", "--user", "alice"]), "ended 1 session of alice\n");
-    assert_eq!(refused(&server, &["session", "ls", "alice"]).0, Some(1));
+    assert_eq!(
+        server.user("ann").done(&["session", "--namespace=shop", "end", "--user", "alice"]),
+        "ended 1 session of alice\n"
+    );
+    assert_eq!(refused(&server, &["session", "--namespace=shop", "ls", "alice"]).0, Some(1));
 }
 
 /// A command that holds a lock until it loses it.

@@ -354,8 +354,8 @@ impl Worker {
             let add = Txn::new().held(&lock).then(Put::new(COUNT, count.clone()));
             let outcome =
                 match self.client.txn(add.then(Put::new(format!("{ADDED}{token}/{nth}"), count))).await {
-                    Ok(answer) if answer.succeeded => "added",
-                    Ok(_) => "refused",
+                    Ok(_) => "added",
+                    Err(tenure_client::ClientError::LockLost { .. }) => "refused",
                     Err(_) => "unknown",
                 };
             report(format!("{outcome} {token} {nth}"));

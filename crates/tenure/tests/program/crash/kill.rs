@@ -7,6 +7,7 @@ use std::{
 };
 
 use tenure_client::{Client, ClientError, Delete, Get, LeaseId, Put};
+use tokio::sync::watch;
 
 use super::in_full;
 use crate::harness::{Random, ServerProcess, Weight, block_on, eventually, reserve};
@@ -41,10 +42,11 @@ impl Writer {
     }
 
     /// Puts and deletes keys until a request fails.
-    async fn work(mut self, client: Client) -> Writer {
+    async fn work(&mut self, client: &Client) {
         loop {
             let key = &mut self.keys[self.random.below(KEYS as u64) as usize];
             let wanted = (self.random.below(3) > 0).then_some(self.next);
+            key.perhaps = Some(wanted);
             let done = match wanted {
                 None => client.delete(Delete::key(key.name.clone())).await.map(drop),
                 Some(number) => {
@@ -54,10 +56,9 @@ impl Writer {
                 }
             };
             if done.is_err() {
-                key.perhaps = Some(wanted);
-                return self;
+                return;
             }
-            key.known = wanted;
+            (key.known, key.perhaps) = (wanted, None);
         }
     }
 
@@ -103,9 +104,8 @@ struct Holder {
 
 impl Holder {
     /// Grants, renews, abandons and revokes leases until a request fails.
-    async fn work(mut self, client: Client) -> Holder {
-        while self.renew(&client).await && self.grant(&client).await && self.revoke(&client).await {}
-        self
+    async fn work(&mut self, client: &Client) {
+        while self.renew(client).await && self.grant(client).await && self.revoke(client).await {}
     }
 
     async fn renew(&mut self, client: &Client) -> bool {
@@ -225,15 +225,19 @@ fn repeated_kills_lose_no_write_and_expire_no_lease_early() {
                 written = revision;
                 client.compact(revision - 20, false).await.expect("it serves");
             }
+            let (stop, stopped) = watch::channel(());
             let at_work: Vec<_> = std::mem::take(&mut writers)
                 .into_iter()
-                .map(|writer| tokio::spawn(writer.work(client.clone())))
+                .map(|writer| tokio::spawn(until(stopped.clone(), writer, client.clone(), Writer::work)))
                 .collect();
-            let holding = tokio::spawn(std::mem::take(&mut holder).work(client.clone()));
+            let holding = tokio::spawn(until(stopped, std::mem::take(&mut holder), client, Holder::work));
             tokio::time::sleep(Duration::from_millis(random.below(200) + 100 * round.saturating_sub(rounds)))
                 .await;
             assert!(server.is_running(), "round {round}: it ended by itself: {}", server.log());
             server.kill();
+            // The last responses still arrive. The client would repeat the other writes until its timeout.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            drop(stop);
             for writer in at_work {
                 writers.push(writer.await.expect("it works until the server is gone"));
             }
@@ -242,6 +246,19 @@ fn repeated_kills_lose_no_write_and_expire_no_lease_early() {
     });
     let Holder { leases, survivals, .. } = holder;
     println!("{} puts, {} leases, {survivals} kept ones found again", put_count(&writers), leases.len());
+}
+
+async fn until<T>(
+    mut stopped: watch::Receiver<()>,
+    mut worker: T,
+    client: Client,
+    work: impl AsyncFnOnce(&mut T, &Client),
+) -> T {
+    tokio::select! {
+        () = work(&mut worker, &client) => {}
+        _ = stopped.changed() => {}
+    }
+    worker
 }
 
 fn has_done_enough(writers: &[Writer], holder: &Holder, rounds: u64) -> bool {

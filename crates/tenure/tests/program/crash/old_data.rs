@@ -229,7 +229,7 @@ fn on_each_store(folder: &Path, check: impl Fn(&Server, Option<&str>)) {
 
 /// Asserts that a command of `root` prints a line with all these words.
 fn shows(server: &Server, command: &[&str], words: &[&str]) {
-    let shown = server.done(&[command, &[&format!("--user=root:{PASSWORD}")]].concat());
+    let shown = server.done(&[&[format!("--user=root:{PASSWORD}").as_str()], command].concat());
     let has_all = |line: &str| words.iter().all(|word| line.contains(word));
     assert!(shown.lines().any(has_all), "{command:?} lacks {words:?}:\n{shown}");
 }
@@ -247,7 +247,7 @@ fn commands_read_what_those_of_formats_5_and_6_wrote() {
         on_each_store(&folder, |server, backup| {
             eprintln!("{name}, from {backup:?}");
             shows(server, &["user", "get", "alice"], &["dev"]);
-            shows(server, &["session", "get", &session], &["alice", "tea"]);
+            shows(server, &["session", "get", "--no-namespace", &session], &["alice", "tea"]);
             shows(server, &["config", "get", "shop"], &["log.level", "debug", "lost orders"]);
             shows(server, &["config", "get", "shop"], &["log.format", "json", "common"]);
             shows(server, &["config", "history", "shop"], &["more orders", "workers"]);
@@ -342,9 +342,12 @@ fn has_what_only_the_directory_of_format_6_has(server: &Server, folder: &Path) {
     }
     let web = get("/v1/agent/service/web-2", &admin.1).json();
     assert_eq!([&web["Weights"]["Passing"], &web["TaggedAddresses"]["wan"]["Port"]], [3, 80]);
-    let session = Request::new(&address, "GET", "/api/v1/session/check")
-        .header("Authorization", &format!("Bearer {}", token(&folder.join("session-token"))));
-    assert_eq!(session.send().ok().header("tenure-user"), Some("alice"));
+    shows(
+        server,
+        &["session", "get", "--no-namespace", "--", &token(&folder.join("session-token"))],
+        &["alice"],
+    );
+    assert_eq!(get("/api/v1/sessions?user=alice", &admin.1).json()[0]["user"], "alice");
 }
 
 #[test]

@@ -406,7 +406,8 @@ impl Member {
 
     /// A new connection for plain gRPC clients, without TLS. It needs a runtime.
     pub fn channel(&self) -> Channel {
-        Channel::from_shared(self.endpoint.clone()).expect("a URL").connect_lazy()
+        let endpoint = Channel::from_shared(self.endpoint.clone()).expect("a URL");
+        endpoint.http2_max_header_list_size(tenure_proto::multiplex::DIRECT_HEADER_LIST_BYTES).connect_lazy()
     }
 
     fn identity_flags(&self) -> [String; 2] {

@@ -13,7 +13,7 @@ pub const SECURED: &str = "TENURE_TEST_SECURED";
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The names that most tests use. Lists are missing on purpose, because they allow reading the keys of all names.
-pub const ALLOWED: &str = "--service=web --service=db --config=shop --config=common --job=tick --job=job --lock=a --lock=b --lock=c --lock=locks --sessions --consul";
+pub const ALLOWED: &str = "--service=web --service=db --config=shop --config=common --job=tick --job=job --lock=a --lock=b --lock=c --lock=locks --session-namespace=shop --consul";
 
 /// The prefix of keys that belong to no feature.
 pub const PLAIN_KEYS: &str = "k";

@@ -102,8 +102,9 @@ fn a_holder_learns_that_its_lock_was_taken_away() {
         client.delete(Delete::key(format!("a/{:x}", session.id().0))).await.expect("deleted");
         let loss = timeout(WAIT_TIMEOUT, lock.lost()).await.expect("it is told");
         assert_eq!(loss, Loss::Unclaimed { id: session.id() });
-        let txn = Txn::new().held(&lock).then(Put::new("k", "late"));
-        assert!(!client.txn(txn).await.expect("a txn").succeeded);
+        let txn = Txn::new().held(&lock).then(Put::new("k", "late")).otherwise(Put::new("k", "late too"));
+        assert!(matches!(client.txn(txn).await, Err(ClientError::LockLost { .. })));
+        assert_eq!(client.get(Get::key("k")).await.expect("a read").count, 0);
         assert!(matches!(session.state(), SessionState::Held { .. }), "only the lock is gone");
     });
 }
@@ -249,7 +250,7 @@ fn several_locks_are_held_together_or_not_at_all() {
         client.delete(Delete::key(format!("b/{:x}", one.id().0))).await.expect("deleted");
         let loss = timeout(WAIT_TIMEOUT, lock.lost()).await.expect("it is told");
         assert_eq!(loss, Loss::Unclaimed { id: one.id() });
-        assert!(!client.txn(Txn::new().held(&lock)).await.expect("a txn").succeeded);
+        assert!(matches!(client.txn(Txn::new().held(&lock)).await, Err(ClientError::LockLost { .. })));
         drop(lock);
         queued(&client, 0).await;
 
@@ -301,7 +302,7 @@ fn a_name_in_use_by_etcds_rw_mutex_is_refused() {
         let client = server.client();
         let session = open(&client).await;
         let key = "a/read/1766505600000000000";
-        client.put(Put::new(key, "")).await.expect("a put");
+        client.put(Put::new(key, "").lease(session.id())).await.expect("a put");
         for request in [session.lock("a").shared(), session.lock("a")] {
             let error = request.acquire().await.expect_err("it is refused");
             assert!(error.to_string().contains(key), "{error}");

@@ -198,15 +198,12 @@ fn a_command_ends_before_the_ttl_if_nobody_renews_the_lease() {
 }
 
 #[test]
-fn a_key_that_is_in_the_way_is_named() {
+fn data_below_the_name_is_not_in_the_way() {
     let server = Server::start();
     server.done(&["put", "a/b", "x"]);
-    let mut waiter = server.spawn(&["lock", "run", "a", "--", "true"]);
-    assert_eq!(waiter.stderr.line(), "waiting for a: the key a/b exists; you are 2nd");
-    waiter.signal(Signal::TERM);
-    waiter.wait();
+    server.done(&["lock", "run", "a", "--", "true"]);
     for command in ["who", "break"] {
         let (code, _, said) = server.run(&["lock", command, "a"]);
-        assert!(code == Some(4) && said.contains("the key a/b is below it"), "{said}");
+        assert!(code == Some(3), "{said}");
     }
 }

@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Endpoints, Server, TENURE, program, run_with_input, skip, succeeds};
+use crate::harness::{Endpoints, Server, run_with_input};
 
 /// Returns the exit code, the output and the errors of a `session` command.
 fn run(server: &Server, arguments: &[&str], input: &str) -> (Option<i32>, String, String) {
-    run_with_input(server.command(&[&["session"], arguments].concat()), input)
+    let mut command = server.command(&[&["session"], arguments].concat());
+    command.env("TENURE_SESSION_NAMESPACE", "shop");
+    run_with_input(command, input)
 }
 
 fn done(server: &Server, arguments: &[&str], input: &str) -> String {
@@ -111,7 +113,7 @@ fn commands_see_only_their_namespace() {
     assert_eq!(code("wiki", &["get", "--namespace", "shop"]), Some(0));
     assert_eq!(code("wiki", &["--namespace", "shop", "get"]), Some(0));
     assert_eq!(code("", &["get"]), Some(2));
-    assert_eq!(run(&server, &["get"], &token).0, Some(3));
+    assert_eq!(code("shop", &["get", "--no-namespace"]), Some(3));
     assert_eq!(json(&server, &["namespaces"], ""), json!([{"name": "shop", "session_count": 1}]));
     for arguments in
         [["session", "ls", "alice", "--namespace=a/b"], ["role", "allow", "app", "--session-namespace="]]
@@ -122,17 +124,13 @@ fn commands_see_only_their_namespace() {
 }
 
 #[test]
-fn only_a_terminal_gets_the_warning_about_a_missing_namespace() {
-    if !succeeds(&["script", "-qec", "true", "/dev/null"]) {
-        return skip("it needs script(1)");
-    }
+fn commands_need_a_namespace() {
     let server = Server::start_open(&[]);
-    assert_eq!(run(&server, &["ls", "alice"], "").2, "");
-    for (arguments, warns) in
-        [("ls alice", true), ("ls alice --namespace shop", false), ("namespaces", false)]
+    for arguments in
+        [&["create", "alice"][..], &["end", "--user", "alice"], &["create", "alice", "--no-namespace"]]
     {
-        let line = format!("{TENURE} --endpoints {} session {arguments}", server.endpoints());
-        let (code, shown, _) = run_with_input(program("script", &["-qec", &line, "/dev/null"]), "");
-        assert_eq!((code, shown.contains("no namespace")), (Some(0), warns), "{shown}");
+        let (code, said) = server.fails(&[&["session"], arguments].concat());
+        assert!(code == 2 && said.contains(" namespace "), "{said}");
     }
+    server.done(&["session", "namespaces"]);
 }

@@ -7,6 +7,7 @@ use tenure_agent::web_session::{Content, DATA_BYTES_MAX, Token, WebSessionError,
 use tenure_client::{Get, Put};
 use tokio::task::JoinSet;
 
+use super::shop;
 use crate::harness::{Endpoints, Server, block_on};
 
 fn content(user: &str, data: Value) -> Content {
@@ -31,12 +32,18 @@ fn change_nothing_but(name: &str) -> impl FnMut(&mut Content) {
 fn the_cluster_stores_only_the_hash_of_a_token() {
     let server = Server::start();
     block_on(async {
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         let token = create(&sessions, "alice").await;
         let stored = server.admin().client().get(Get::prefix("")).await.expect("keys").kvs;
         let keys: Vec<_> = stored.iter().map(|kv| kv.key.clone()).collect();
         let id = token.id();
-        assert_eq!(keys, [format!("/sessions-by-user/alice/{id}"), format!("/sessions/{id}")]);
+        assert_eq!(
+            keys,
+            [
+                format!("/web-sessions/shop/sessions-by-user/alice/{id}"),
+                format!("/web-sessions/shop/sessions/{id}")
+            ]
+        );
         assert!(!format!("{stored:?}").contains(&token.to_string()));
         assert!(token.to_string().parse::<tenure_agent::web_session::SessionId>().is_err());
     });
@@ -46,7 +53,7 @@ fn the_cluster_stores_only_the_hash_of_a_token() {
 fn concurrent_changes_lose_nothing() {
     let server = Server::start();
     block_on(async {
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         let token = create(&sessions, "alice").await;
         let read = sessions.get(token.id()).await.expect("an answer").expect("it lives");
         let mut changes = JoinSet::new();
@@ -67,7 +74,7 @@ fn concurrent_changes_lose_nothing() {
 fn a_new_token_replaces_the_old_one_and_keeps_the_session() {
     let server = Server::start();
     block_on(async {
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         let (old, session) = sessions.create(content("alice", json!({"a": 1})), None).await.expect("created");
         let (new, rotated) = sessions.rotate(session.clone()).await.expect("an answer").expect("it lives");
         assert_eq!(data(&sessions, &old).await, None);
@@ -81,7 +88,7 @@ fn a_new_token_replaces_the_old_one_and_keeps_the_session() {
 fn sessions_are_found_and_ended_by_user_whatever_the_name() {
     let server = Server::start();
     block_on(async {
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         let users = ["a", "a/b", "a%2Fb", "a b", "日本語", "\u{0}\n"];
         for user in users {
             create(&sessions, user).await;
@@ -112,7 +119,7 @@ fn sessions_are_found_and_ended_by_user_whatever_the_name() {
 fn more_sessions_than_fit_into_a_request_are_listed() {
     let server = Server::start();
     block_on(async {
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         for _ in 0..130 {
             create(&sessions, "a").await;
         }
@@ -125,7 +132,7 @@ fn more_sessions_than_fit_into_a_request_are_listed() {
 fn values_outside_the_limits_are_refused_with_the_reason() {
     let server = Server::start();
     block_on(async {
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         let valid = content("a", json!({}));
         let large = Map::from_iter([("a".to_owned(), "x".repeat(DATA_BYTES_MAX).into())]);
         let ms = Duration::from_millis;
@@ -156,7 +163,7 @@ fn values_outside_the_limits_are_refused_with_the_reason() {
         assert!(matches!(error, WebSessionError::Invalid(_)), "{error}");
 
         // Without a lease, it would never end.
-        let key = format!("/sessions/{}", token.id());
+        let key = format!("/web-sessions/shop/sessions/{}", token.id());
         server.client().put(Put::new(key.clone(), "{}")).await.expect("put");
         let error = sessions.get(token.id()).await.expect_err("damaged");
         assert_eq!(error.to_string(), format!("the key {key} is not a web session: it has no lease"));
@@ -167,13 +174,14 @@ fn values_outside_the_limits_are_refused_with_the_reason() {
 fn a_change_keeps_the_text_and_the_order_of_other_fields() {
     let server = Server::start();
     block_on(async {
-        let (client, sessions) = (server.client(), WebSessions::new(server.client()));
+        let (client, sessions) = (server.client(), shop(server.client()));
         let id = create(&sessions, "").await.id();
         let stored = |rest: &str| {
             let data = r#""z":1180591620717411303425,"n":{"y":1.10,"x":[1e2"#;
             format!(r#"{{"user":"","idle_ms":1800000,"data":{{{data}{rest}}}}}"#)
         };
-        let put = Put::new(format!("/sessions/{id}"), stored(r#"]},"gone":1"#)).ignore_lease();
+        let put =
+            Put::new(format!("/web-sessions/shop/sessions/{id}"), stored(r#"]},"gone":1"#)).ignore_lease();
         client.put(put).await.expect("written");
         let session = sessions.get(id).await.expect("an answer").expect("it lives");
         let change = |content: &mut Content| {
@@ -183,7 +191,10 @@ fn a_change_keeps_the_text_and_the_order_of_other_fields() {
         };
         let changed = sessions.change(session, change).await.expect("an answer").expect("it lives");
         let (token, _) = sessions.rotate(changed).await.expect("an answer").expect("it lives");
-        let found = client.get(Get::key(format!("/sessions/{}", token.id()))).await.expect("an answer");
+        let found = client
+            .get(Get::key(format!("/web-sessions/shop/sessions/{}", token.id())))
+            .await
+            .expect("an answer");
         assert_eq!(found.kvs[0].value, stored(r#",2]},"a":true"#));
     });
 }

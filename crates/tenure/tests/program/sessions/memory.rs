@@ -3,12 +3,13 @@
 use std::{env, fs};
 
 use serde_json::json;
-use tenure_agent::web_session::{Content, Token, WebSessions};
+use tenure_agent::web_session::{Content, Token};
 use tenure_client::{
     Client, Get,
     leases::{KeyValue, NewLease},
 };
 
+use super::shop;
 use crate::harness::{Endpoints, Server, block_on};
 
 /// A million sessions must fit on a server. This allows 2 GiB for them.
@@ -27,7 +28,7 @@ fn a_million_sessions_fit_on_a_server() {
         let data = json!({"cart": ["tea", "cups"], "theme": "dark", "seen": 1_766_505_600});
         let data = data.as_object().expect("it is one").clone();
         let content = Content { user: "user-000000".to_owned(), data, ..Content::default() };
-        let (token, _) = WebSessions::new(server.client()).create(content, None).await.expect("created");
+        let (token, _) = shop(server.client()).create(content, None).await.expect("created");
         let model = server.admin().client().get(Get::prefix("")).await.expect("its keys").kvs;
         let model: Vec<_> = model
             .into_iter()

@@ -17,6 +17,7 @@ use tokio::{
 };
 use tower_sessions::{Expiry, Session, SessionManagerLayer};
 
+use super::shop;
 use crate::harness::{Endpoints, Server, block_on, eventually};
 
 #[derive(Clone)]
@@ -27,13 +28,10 @@ struct Shop {
 
 /// Serves the application for a shop.
 async fn serve(server: &Server, idle: Duration) -> SocketAddr {
-    let store = TowerStore::new(WebSessions::new(server.client()))
-        .lifetime(Duration::from_secs(3600))
-        .user_in("user");
+    let store = TowerStore::new(shop(server.client())).lifetime(Duration::from_secs(3600)).user_in("user");
     let expiry = Expiry::OnInactivity(idle.try_into().expect("it is short"));
     let layer = SessionManagerLayer::new(store).with_expiry(expiry).with_always_save(true);
-    let shop =
-        Shop { both_have_read: Arc::new(Barrier::new(2)), sessions: WebSessions::new(server.client()) };
+    let shop = Shop { both_have_read: Arc::new(Barrier::new(2)), sessions: shop(server.client()) };
     let app = Router::new()
         .route("/items", get(items))
         .route("/add/{item}", get(add))
@@ -140,11 +138,8 @@ fn a_shop_keeps_its_visitors_apart_and_their_sessions_over_a_restart() {
         bob.open("/clear").await;
         assert_eq!(bob.items().await, "");
 
-        let session = WebSessions::new(server.client())
-            .get(alice.token().id())
-            .await
-            .expect("an answer")
-            .expect("it lives");
+        let session =
+            shop(server.client()).get(alice.token().id()).await.expect("an answer").expect("it lives");
         assert_eq!(session.content.idle, Duration::from_secs(600));
         assert_eq!(serde_json::to_string(&session.content.data).expect("JSON"), r#"{"tea":true}"#);
         let mut stranger = Browser { address, cookie: Token::random().to_string() };
@@ -179,7 +174,7 @@ fn users_sign_in_with_a_new_token_and_all_their_sessions_can_be_ended() {
         assert_ne!(alice.cookie, planted.cookie);
         assert_eq!((alice.items().await, planted.clone().items().await), ("tea".to_owned(), String::new()));
 
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         assert_eq!(sessions.of_user("alice").await.expect("a list").len(), 1);
         assert_eq!(sessions.end_all("alice").await.expect("ended"), 1);
         assert_eq!(alice.items().await, "");
@@ -201,7 +196,7 @@ fn a_request_does_not_bring_an_ended_session_back() {
         let id = alice.token().id();
         let (status, _) = alice.open("/add-late/cups").await;
         assert_eq!(status, 500, "the item is lost, and the visitor must learn that");
-        assert_eq!(WebSessions::new(server.client()).get(id).await.expect("an answer"), None);
+        assert_eq!(shop(server.client()).get(id).await.expect("an answer"), None);
         assert_eq!(alice.items().await, "");
     });
 }
@@ -218,7 +213,7 @@ fn requests_extend_a_session_without_writing_it() {
     block_on(async {
         let mut alice = Browser::new(serve(&server, Duration::from_secs(20)).await);
         alice.open("/add/tea").await;
-        let sessions = WebSessions::new(server.client());
+        let sessions = shop(server.client());
         let created = sessions.get(alice.token().id()).await.expect("an answer").expect("it lives");
         let mut before = left_ms(&server, slice::from_ref(&created)).await;
         eventually("the session is renewed", async || {

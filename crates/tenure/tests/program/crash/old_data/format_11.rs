@@ -42,7 +42,7 @@ fn assert_has_round(server: &Server, round: usize) {
     };
     let sessions = &lines("sessions.jsonl")[round - 1];
     let [plain, shop] = ["plain", "shop"].map(|name| sessions[name].as_str().expect("a token"));
-    shows(&["session", "get", "--", plain], &["alice", "茶"]);
+    shows(&["session", "get", "--no-namespace", "--", plain], &["alice", "茶"]);
     shows(&["session", "get", "--namespace=shop", "--", shop], &["alice", "xxx"]);
     shows(&["service", "get", "db"], &[&format!("db-{round}@rds-{round}"), "5432", "slow"]);
     shows(&["service", "get", "web"], &["web-3@node-3", "late"]);

@@ -24,7 +24,7 @@ fn commands_read_the_directory_and_the_backups() {
     require_programs!("tar", "gzip");
     let session = token(&folder().join("django-token"));
     on_each_store(&folder(), |server, backup| {
-        shows(server, &["session", "get", &session], &[r#""_auth_user_id":"7""#, "茶"]);
+        shows(server, &["session", "get", "--no-namespace", &session], &[r#""_auth_user_id":"7""#, "茶"]);
         shows(server, &["cache", "ls"], &["flags/"]);
         shows(server, &["config", "get", "shop"], &["workers", "4"]);
         shows(server, &["lock", "ls"], &["locks/vault-1", "keeper-1"]);
