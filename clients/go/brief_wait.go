@@ -60,5 +60,5 @@ func (c *claim) tryReadAfter(ctx context.Context, wait *tenurepb.CallWait, reads
 	defer context.AfterFunc(stay, cancel)()
 	defer m.client.startMonitoring()()
 	attempt := c.attempt(&pb.TxnRequest{Compare: c.exists(), Success: reads})
-	return attempt(withAttempt(ctx, &firstAttempt{isRepeatable: true, waitFor: wait}), m)
+	return attempt(withAttempt(ctx, &firstAttempt{waitFor: wait}), m)
 }

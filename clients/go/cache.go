@@ -30,17 +30,6 @@ func (k keyValues) apply(event *clientv3.Event) {
 	}
 }
 
-// isSmall says whether even a slow link carries all keys within a second.
-func (k keyValues) isSmall() bool {
-	size := 0
-	for key, kv := range k {
-		if size += len(key) + len(kv.Value); size > bytesPerSecondMin {
-			return false
-		}
-	}
-	return true
-}
-
 // withPrefix leaves out the keys that are being filled. The result is not sorted.
 func (k keyValues) withPrefix(prefix string) (list []*mvccpb.KeyValue) {
 	for key, kv := range k {
@@ -86,10 +75,11 @@ type Cache struct {
 	// outdated asks for a new copy.
 	outdated chan struct{}
 
-	mu       sync.RWMutex
-	keys     keyValues
-	cluster  uint64
-	revision int64
+	mu        sync.RWMutex
+	keys      keyValues
+	cluster   uint64
+	historyID string
+	revision  int64
 	// askedAt is when the last linearizable read was sent whose revision the copy has reached.
 	askedAt time.Duration
 	// loadedAt is when the read of all keys was sent.
@@ -128,6 +118,7 @@ func (c *Client) emptyCache(prefix string) *Cache {
 // Close stops the updates. Reads then fail with [ErrClosed]. A strict cache releases its lease, so that writes no longer wait for it.
 func (c *Cache) Close() {
 	c.cancel()
+	c.client.releases.remove(c)
 	if lease := c.dropLease(); lease != nil {
 		awaitCleanup(func() { c.release(lease) })
 	}
@@ -261,6 +252,11 @@ func (c *Cache) refresh(ctx context.Context) error {
 
 func (c *Cache) load(ctx context.Context) error {
 	sent := now()
+	// It is read first, so that it cannot belong to newer data than the keys.
+	historyID, err := c.client.historyID(ctx)
+	if err != nil {
+		return err
+	}
 	keys, header, err := c.client.load(ctx, c.prefix)
 	if err != nil {
 		return err
@@ -268,7 +264,7 @@ func (c *Cache) load(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.keys, c.cluster, c.revision, c.askedAt = keys, header.ClusterId, header.Revision, sent
-	c.loadedAt = sent
+	c.loadedAt, c.historyID = sent, historyID
 	// Readers that waited for this copy may have asked for another one. Only a newer lease needs that.
 	if c.lease == nil || c.isLeased() {
 		select {
@@ -300,7 +296,7 @@ func (c *Cache) run() {
 		mirror := mirroring{watchdog: c.watchdog}
 		// A strict cache loses its lease if the data is replaced.
 		if !c.isStrict {
-			mirror.keys = c.keys
+			mirror.keys, mirror.historyID = c.keys, c.historyID
 		}
 		// If an error persists, readers get it from refresh.
 		_ = c.client.watch(ctx, prefixRange(c.prefix), c.cluster, c.reached(), mirror, c.apply)

@@ -69,8 +69,8 @@ func (c *Client) DisallowCaches(ctx context.Context, prefix string) error {
 // NewStrictCache is like [Client.NewCache], but the cache returns no older value once a write is acknowledged, whichever client sent it.
 // Exactly this prefix must allow that; see [Client.AllowCaches].
 //
-// Reads come from memory while the cache holds its lease. Otherwise they ask the cluster, and fail if it does not answer. Call
-// [Cache.Close] before the program exits, or writes to the prefix wait for the TTL.
+// Reads come from memory while the cache holds its lease. Otherwise they ask the cluster, and fail if it does not answer. Close the
+// cache or the client before the program exits, or writes to the prefix wait for the TTL.
 func (c *Client) NewStrictCache(ctx context.Context, prefix string, options StrictOptions) (*Cache, error) {
 	options.Holder, options.TTL = cmp.Or(options.Holder, programAtHost()), cmp.Or(options.TTL, strictTTLDefault)
 	if prefix == "" {
@@ -83,6 +83,7 @@ func (c *Client) NewStrictCache(ctx context.Context, prefix string, options Stri
 	cache := c.emptyCache(prefix)
 	// The age only sets how often the cache checks that its watch advances.
 	cache.isStrict, cache.maxAge = true, 10*time.Second
+	c.releases.add(cache)
 	lease, err := cache.grant(ctx, options)
 	// A full store still answers reads.
 	if err == nil || errors.Is(err, ErrStoreFull) {
@@ -248,3 +249,5 @@ func (c *Cache) release(lease *strictLease) {
 	// After an error, this continues in the background.
 	_ = c.client.release(c.client.ctx, revocation{release: true, secret: lease.secret}, []int64{lease.id})
 }
+
+func (c *Cache) releaseAtClose() { c.Close() }

@@ -4,7 +4,6 @@
 package tenure
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -39,8 +38,8 @@ type claim struct {
 	token int64
 	// mayYield is set if the caller queues again when the holder has chosen a later claim as its successor.
 	mayYield bool
-	// permits and upgradeOf are those of the lockRequest.
-	permits, upgradeOf int64
+	// permits is that of the lockRequest.
+	permits int64
 }
 
 // mode says with whom a claim can hold a lock. Except for exclusive claims, it is the value of the key.
@@ -83,17 +82,11 @@ func checkValue(value string) error {
 
 var rwMutexKey = regexp.MustCompile(`^(read|write)/[0-9]{19}$`)
 
-// isInQueue is false for those keys below the name that belong to locks with longer names.
+// isInQueue is false for data below the name, and for the claims on longer names. The elections of Node's etcd3 write the ID in decimal.
 func isInQueue(name string, kv *mvccpb.KeyValue) bool {
-	rest := kv.Key[len(name)+1:]
-	if bytes.ContainsAny(rest, "/\x00") {
-		return rwMutexKey.Match(rest)
-	}
-	if kv.Lease != 0 {
-		return true
-	}
-	_, err := strconv.ParseUint(string(kv.Value), 10, 64)
-	return err != nil
+	rest := string(kv.Key[len(name)+1:])
+	return kv.Lease != 0 &&
+		(rest == strconv.FormatInt(kv.Lease, 16) || rest == strconv.FormatInt(kv.Lease, 10) || rwMutexKey.MatchString(rest))
 }
 
 // enter creates the key unless it exists. It returns the latest key before it, if it could read that too. A result without
@@ -199,8 +192,8 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 
 // blockers returns the claims of which one must change before this one can hold the lock. The delay may be nil.
 func (c *claim) blockers(ctx context.Context, delay *tenurepb.CallWait) (others []*mvccpb.KeyValue, revision int64, err error) {
-	if c.mode == exclusive && c.upgradeOf == 0 {
-		// One key is enough, unless it belongs to another lock.
+	if c.mode == exclusive {
+		// One key is enough, unless it is not in the queue.
 		response, err := c.readAfter(ctx, delay, c.readAhead(c.token-1, 1))
 		if err != nil {
 			return nil, 0, err
@@ -220,7 +213,7 @@ func (c *claim) blockers(ctx context.Context, delay *tenurepb.CallWait) (others 
 	}
 	revision = response.Header.Revision
 	for _, kv := range response.Responses[0].GetResponseRange().Kvs {
-		if !isInQueue(c.name, kv) || kv.CreateRevision == c.upgradeOf {
+		if !isInQueue(c.name, kv) {
 			continue
 		} else if c.mode == exclusive || mode(kv.Value) != c.mode {
 			return []*mvccpb.KeyValue{kv}, revision, nil
@@ -343,9 +336,13 @@ func (c *claim) leave(ctx context.Context) (wasGone bool, err error) {
 	return err == nil && !response.Succeeded && suspects.Load() == 0, err
 }
 
-// verify fails with a LostError if the key is gone.
+// verify fails with a LostError if the key is gone. A key that was overwritten without its lease is no longer a claim.
 func (c *claim) verify(ctx context.Context) (*pb.TxnResponse, error) {
-	return c.ifClaimExists(ctx, readOp(&pb.RangeRequest{Key: c.key, CountOnly: true}))
+	response, err := c.ifClaimExists(ctx, readOp(&pb.RangeRequest{Key: c.key}))
+	if err == nil && !isInQueue(c.name, response.Responses[0].GetResponseRange().Kvs[0]) {
+		return nil, c.lost(ClaimDeleted)
+	}
+	return response, err
 }
 
 // ifClaimExists runs operations that are safe to repeat, or fails with a LostError if the key is gone. Without an operation, the

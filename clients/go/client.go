@@ -51,12 +51,11 @@ type Client struct {
 	waitsBriefly bool
 	// startedInOutage says that the login of Connect got no answer.
 	startedInOutage bool
-	// warnings has the messages of warnOnce.
-	warnings sync.Map
 
 	terms *taskSet[*term]
 	// touchBatches has a channel for each batch of touches. It is closed when the batch is done.
 	touchBatches   *taskSet[chan struct{}]
+	releases       *taskSet[releaser]
 	changeQueues   changeQueues
 	earlierPermits earlierPermits
 
@@ -142,6 +141,7 @@ func (c *Client) start(etcd *clientv3.Client) error {
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.terms = newTaskSet[*term](c.ctx)
 	c.touchBatches = newTaskSet[chan struct{}](c.ctx)
+	c.releases = newTaskSet[releaser](c.ctx)
 	c.login = newLogin(c)
 	c.dialer = dialerWith(etcd, c.login, nil, nil)
 	c.renewer.client, c.leaseMonitor.client, c.revoker.client, c.changes.client = c, c, c, c
@@ -161,8 +161,8 @@ func (c *Client) start(etcd *clientv3.Client) error {
 // fails if the password is refused. If the login gets no answer, the first request that reaches the cluster repeats it. So a program can
 // start during an outage, from the file of [Client.FollowConfig].
 //
-// If the configuration has no endpoints, it uses those in TENURE_ENDPOINTS, which are separated by commas. etcd's client logs nothing
-// unless the configuration has a logger.
+// If the configuration has no endpoints, it uses those in TENURE_ENDPOINTS, which are separated by commas, with the TLS files in
+// TENURE_CACERT, TENURE_CERT and TENURE_CERT_KEY. etcd's client logs nothing unless the configuration has a logger.
 func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	c, err := newClient(options)
 	if err != nil {
@@ -171,8 +171,12 @@ func Connect(config clientv3.Config, options ...Option) (*Client, error) {
 	c.waitsBriefly = hasNoUnaryInterceptor(config.DialOptions)
 	if len(config.Endpoints) == 0 {
 		var guards []grpc.DialOption
-		config.Endpoints, guards = environment.Endpoints(c.warnOnce)
-		config.DialOptions = slices.Concat(config.DialOptions, guards)
+		config.Endpoints, guards = environment.Endpoints()
+		tls, err := tlsOfEnvironment(config)
+		if err != nil {
+			return nil, err
+		}
+		config.DialOptions = slices.Concat(tls, config.DialOptions, guards)
 	}
 	if len(config.Endpoints) == 0 {
 		return nil, invalid("set at least one endpoint, such as 127.0.0.1:2379, in Endpoints or in TENURE_ENDPOINTS")

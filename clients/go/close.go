@@ -24,8 +24,9 @@ func WithCloseTimeout(timeout time.Duration) Option {
 // Close does not wait for a function that has lost its leadership, or whose own goroutine calls Close. If a function still runs, its
 // leadership is lost, but passes on only when its lease expires.
 //
-// Finally, Close ends the contexts of all other leases and locks, and stops their renewals. It does not revoke them: close sessions first,
-// so that others need not wait for the TTL. The client of etcd is closed only if [Connect] created it.
+// In the same time, Close deregisters instances, releases strict caches, and revokes the sessions that hold no lock. It ends the contexts
+// of all other leases and locks, but lets them expire, because their work may still run. The client of etcd is closed only if [Connect]
+// created it.
 func (c *Client) Close() error {
 	wasOpen := c.ctx.Err() == nil
 	if wasOpen {
@@ -67,15 +68,44 @@ func (c *Client) flush(finished []*term) {
 	for _, t := range finished {
 		pending = append(pending, t.released)
 	}
+	for _, r := range c.releases.stop() {
+		done := make(chan struct{})
+		pending = append(pending, done)
+		go func() {
+			defer close(done)
+			r.releaseAtClose()
+		}()
+	}
 	for _, done := range pending {
 		select {
 		case <-done:
 		case <-ctx.Done():
 		}
 	}
-	if ctx.Err() == context.DeadlineExceeded {
-		c.log.Warn("closing before all leaderships were released and all web sessions were renewed")
+	if err := c.revoke(ctx, "", c.endSessions(), nil); err != nil || ctx.Err() == context.DeadlineExceeded {
+		c.log.Warn("closing before all leases were released and all web sessions were renewed")
 	}
+}
+
+// releaser has a lease that is useless without the client.
+type releaser interface{ releaseAtClose() }
+
+// endSessions returns the sessions that can be revoked, because no lock depends on them.
+func (c *Client) endSessions() (unused []*Lease) {
+	c.mu.Lock()
+	leases := slices.Collect(maps.Values(c.leases))
+	c.mu.Unlock()
+	// From now on, they acquire no lock.
+	for _, l := range leases {
+		l.cancel(&LostError{Lease: l.id, Loss: Released, Detail: ErrClosed})
+	}
+	inUse := map[*Lease]bool{}
+	for _, l := range leases {
+		for used := l; used != nil && (l.lockCount.Load() > 0 || !l.isSession.Load()); used = used.parent {
+			inUse[used] = true
+		}
+	}
+	return slices.DeleteFunc(leases, func(l *Lease) bool { return inUse[l] })
 }
 
 func (c *Client) shutDown() {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -20,8 +21,6 @@ const (
 	setNameBytesMax = 256
 	// chainLenMax lets the keys of all sets fit into one transaction.
 	chainLenMax = 32
-	// newItemMark begins the name of an empty key which says that an override creates its item.
-	newItemMark = ".new/"
 )
 
 var (
@@ -78,6 +77,7 @@ type chain struct {
 	sets []string
 	// keys has two lists for each set: its own key, and those of its overrides.
 	keys   [][]*mvccpb.KeyValue
+	layers layers
 	config *Config
 }
 
@@ -95,15 +95,15 @@ func (c *Client) readChain(ctx context.Context, sets []string) (chain, error) {
 		case err != nil:
 			return chain{}, err
 		}
-		var layers []items.Items
-		if sets, layers, err = parseChain(sets, keys); err != nil {
+		var published []items.Items
+		if sets, published, err = parseChain(sets, keys); err != nil {
 			return chain{}, err
-		} else if len(layers) == len(sets) {
-			all := items.Items{}
-			for i, layer := range slices.Backward(layers) {
-				addLayer(all, layer, overridesPrefix(sets[i]), keys[2*i+1])
+		} else if len(published) == len(sets) {
+			var all layers
+			for i, set := range sets {
+				all = append(all, newLayer(set, published[i], keys[2*i+1]))
 			}
-			return chain{sets, keys[:2*len(sets)], &Config{Revision: revision, items: all}}, nil
+			return chain{sets, keys[:2*len(sets)], all, &Config{Revision: revision, items: all.items(time.Time{})}}, nil
 		}
 	}
 }
@@ -147,32 +147,4 @@ func parseChain(read []string, keys [][]*mvccpb.KeyValue) (sets []string, layers
 		}
 	}
 	return sets, layers, nil
-}
-
-// addLayer adds the items and overrides of one set to those that it inherits.
-func addLayer(all, layer items.Items, prefix string, keys []*mvccpb.KeyValue) {
-	type override struct {
-		item, value string
-		lease       int64
-	}
-	var overrides []override
-	marks := map[string]int64{}
-	for _, kv := range keys {
-		name := strings.ToValidUTF8(string(kv.Key[len(prefix):]), "\ufffd")
-		if item, isMark := strings.CutPrefix(name, newItemMark); isMark && len(kv.Value) == 0 {
-			marks[item] = kv.Lease
-		} else {
-			overrides = append(overrides, override{name, strings.ToValidUTF8(string(kv.Value), "\ufffd"), kv.Lease})
-		}
-	}
-	for _, o := range overrides {
-		lease, isMarked := marks[o.item]
-		if _, exists := items.Get(layer, o.item); !exists && isMarked && lease == o.lease {
-			layer[o.item] = items.Typed(o.value)
-		}
-	}
-	items.Merge(all, layer)
-	for _, o := range overrides {
-		items.Override(all, o.item, items.Typed(o.value))
-	}
 }

@@ -3,13 +3,9 @@
 package tenure
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"sync"
@@ -17,8 +13,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/tenure/tenure/clients/go/internal/items"
 )
 
 // comparisonInterval is how often keys without events are read again. A watch shows neither an outage nor a restore.
@@ -27,8 +21,11 @@ const comparisonInterval = 5 * time.Second
 // outageReadTimeout limits the first read if Connect has already waited for the cluster, and there is a saved version.
 const outageReadTimeout = time.Second
 
+// endDelay is how long the cluster has to confirm that an override continues, because its lease was renewed.
+const endDelay = time.Second
+
 // ConfigReader has the latest version of a configuration set. If the cluster is unreachable, or the set is deleted or damaged, it keeps
-// the last good version.
+// the last good version. Its overrides still end on time.
 type ConfigReader struct {
 	client *Client
 	file   string
@@ -41,6 +38,8 @@ type ConfigReader struct {
 	// confirmedAt is when the last read was sent that returned this version.
 	confirmedAt time.Duration
 	changed     chan struct{}
+	// ending ends the next override unless a newer version stops it.
+	ending *time.Timer
 }
 
 // FollowConfig reads a set like [Client.ReadConfig], and keeps it up to date until [ConfigReader.Close]. The context limits only this call.
@@ -51,19 +50,24 @@ func (c *Client) FollowConfig(ctx context.Context, set, file string) (*ConfigRea
 		return nil, err
 	}
 	r := &ConfigReader{client: c, file: file, changed: make(chan struct{})}
+	r.ctx, r.cancel = context.WithCancel(c.ctx)
 	read, err := r.firstUpdate(ctx, set)
 	if err != nil {
 		if file == "" || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrPermission) && !errors.Is(err, context.DeadlineExceeded) {
+			r.cancel()
 			return nil, err
 		}
 		saved, age, fileErr := loadConfig(file)
 		if fileErr != nil {
+			r.cancel()
 			return nil, fmt.Errorf("%w; and there is no saved version: %v", err, fileErr)
 		}
 		c.log.Warn("starting with the saved configuration", "set", set, "file", file, "error", err)
-		r.latest, r.problem, r.confirmedAt, read = saved, err, now()-age, chain{sets: []string{set}}
+		r.problem, r.confirmedAt, read = err, now()-age, chain{sets: []string{set}}
+		r.mu.Lock()
+		r.show(saved, 0, time.Now())
+		r.mu.Unlock()
 	}
-	r.ctx, r.cancel = context.WithCancel(c.ctx)
 	go r.run(read)
 	return r, nil
 }
@@ -141,17 +145,38 @@ func (r *ConfigReader) run(read chain) {
 func (r *ConfigReader) update(ctx context.Context, sets []string) (chain, error) {
 	sent := now()
 	read, err := r.client.readChain(ctx, sets)
+	if err == nil {
+		err = r.client.readEnds(ctx, read.layers)
+	}
 	if err != nil {
 		return read, err
 	}
-	r.save(read.config)
+	r.save(read)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.latest != nil && !reflect.DeepEqual(r.latest.items, read.config.items) {
+	r.show(read.layers, read.config.Revision, time.Time{})
+	r.problem, r.confirmedAt = nil, sent
+	return read, nil
+}
+
+// show makes the items that apply at this time the latest version. It needs the mutex.
+func (r *ConfigReader) show(all layers, revision int64, at time.Time) {
+	shown := &Config{Revision: revision, items: all.items(at)}
+	if r.latest != nil && !reflect.DeepEqual(r.latest.items, shown.items) {
 		announce(&r.changed)
 	}
-	r.latest, r.problem, r.confirmedAt = read.config, nil, sent
-	return read, nil
+	if r.latest = shown; r.ending != nil {
+		r.ending.Stop()
+	}
+	if end, exists := all.nextEnd(at); exists {
+		r.ending = time.AfterFunc(time.Until(end)+endDelay, func() {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			if r.latest == shown && r.ctx.Err() == nil {
+				r.show(all, revision, end)
+			}
+		})
+	}
 }
 
 func (r *ConfigReader) awaitChange(read chain) error {
@@ -165,12 +190,18 @@ func (r *ConfigReader) awaitChange(read chain) error {
 	go func() {
 		changed <- r.client.changedIn(ctx, read.config.Revision, keyRanges, func([]byte) bool { return true })
 	}()
+	var ended <-chan time.Time
+	if end, exists := read.layers.nextEnd(time.Time{}); exists {
+		ended = time.After(max(time.Until(end), endDelay/2))
+	}
 	// compared is the stream that was open when the values were last compared.
 	var compared *outbox
 	for ticks := time.Tick(comparisonInterval); ; {
 		select {
 		case err := <-changed:
 			return err
+		case <-ended:
+			return nil
 		case <-ticks:
 		}
 		sent := now()
@@ -188,7 +219,7 @@ func (r *ConfigReader) awaitChange(read chain) error {
 		r.mu.Lock()
 		r.confirmedAt = sent
 		r.mu.Unlock()
-		r.save(read.config)
+		r.save(read)
 	}
 }
 
@@ -197,48 +228,3 @@ func haveSameRevisions(a, b []*mvccpb.KeyValue) bool {
 }
 
 func haveSameVersions(a, b []*mvccpb.KeyValue) bool { return slices.EqualFunc(a, b, isSameVersion) }
-
-// save writes the file unless it has these items.
-func (r *ConfigReader) save(config *Config) {
-	if r.file == "" {
-		return
-	}
-	if saved, _, err := loadConfig(r.file); err == nil && reflect.DeepEqual(saved.items, config.items) {
-		return
-	}
-	// The items were decoded from JSON.
-	text, _ := json.MarshalIndent(config.items, "", "  ")
-	if err := replaceFile(r.file, text); err != nil {
-		r.client.log.Warn("cannot save the configuration", "file", r.file, "error", err)
-	}
-}
-
-func loadConfig(file string) (config *Config, age time.Duration, err error) {
-	text, readErr := os.ReadFile(file)
-	info, statErr := os.Stat(file)
-	if err := cmp.Or(readErr, statErr); err != nil {
-		return nil, 0, err
-	}
-	saved, err := items.Decode(text)
-	return &Config{items: saved}, max(time.Since(info.ModTime()), 0), err
-}
-
-// replaceFile writes a file atomically. Only the owner can read a new one, because it may have passwords.
-func replaceFile(file string, content []byte) error {
-	if target, err := filepath.EvalSymlinks(file); err == nil {
-		file = target
-	}
-	temporary, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(temporary.Name())
-	_, err = temporary.Write(content)
-	if old, statErr := os.Stat(file); statErr == nil {
-		err = errors.Join(err, temporary.Chmod(old.Mode()))
-	}
-	if err := errors.Join(err, temporary.Sync(), temporary.Close()); err != nil {
-		return err
-	}
-	return os.Rename(temporary.Name(), file)
-}

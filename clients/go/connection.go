@@ -111,7 +111,7 @@ var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 func (l *link) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
 	if id, has := ctx.Value(writeIDKey{}).(string); has {
 		var header metadata.MD
-		ctx, options = metadata.AppendToOutgoingContext(ctx, "tenure-write-id", id), append(options, grpc.Header(&header))
+		options = append(options, writeIDOption{id: id}, grpc.Header(&header))
 		defer func() {
 			if r := receiptsIn(header); r.areKept {
 				l.receipts.Store(r)
@@ -122,7 +122,7 @@ func (l *link) Invoke(ctx context.Context, method string, request, response any,
 	if first := firstAttemptIn(ctx); first != nil && l.client.multiplexes && conn.hasSpareStreams() {
 		parts := &responseParts{traffic: conn.traffic, ctx: ctx}
 		defer parts.end()
-		allow := multiplex.Allow{Multiplexer: l.multiplexer, IsRepeatable: first.isRepeatable, WaitFor: first.waitFor, OnPart: parts.note}
+		allow := multiplex.Allow{Multiplexer: l.multiplexer, WaitFor: first.waitFor, OnPart: parts.note}
 		options = append(options, allow)
 	}
 	// gRPC sets the peer only if the call got a stream on a connection.

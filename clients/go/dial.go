@@ -85,7 +85,7 @@ type connection struct {
 
 func (c *Client) dial(endpoint string) (*connection, error) {
 	t := &traffic{heardAt: now()}
-	options := []grpc.DialOption{grpc.WithStatsHandler(t), grpc.WithChainUnaryInterceptor(hideUnanswered)}
+	options := []grpc.DialOption{grpc.WithStatsHandler(t), grpc.WithChainUnaryInterceptor(hideUnanswered, addWriteID)}
 	if isDirectTCP(endpoint) {
 		options = append(options, grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			// As in gRPC, the system chooses the times for keepalives.
@@ -99,6 +99,7 @@ func (c *Client) dial(endpoint string) (*connection, error) {
 	}
 	innermost := []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(multiplex.Intercept, addCapabilities), grpc.WithChainStreamInterceptor(addStreamCapabilities),
+		grpc.WithMaxHeaderListSize(multiplex.DirectHeaderListBytes),
 	}
 	conn, err := dialerWith(c.dialer, c.login, options, innermost).Dial(endpoint)
 	return &connection{conn, t}, err
@@ -108,6 +109,27 @@ func (c *Client) dial(endpoint string) (*connection, error) {
 // hold them back after a restore.
 func withCapabilities(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "tenure-capabilities", "refused-renewals,lock-wait")
+}
+
+// writeIDOption carries the ID past the interceptor of etcd's client. That logs in again with the metadata of the call, and the server
+// refuses a login with a write ID.
+type writeIDOption struct {
+	grpc.EmptyCallOption
+	id string
+}
+
+func addWriteID(
+	ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	others := make([]grpc.CallOption, 0, len(options))
+	for _, option := range options {
+		if write, isID := option.(writeIDOption); isID {
+			ctx = metadata.AppendToOutgoingContext(ctx, "tenure-write-id", write.id)
+		} else {
+			others = append(others, option)
+		}
+	}
+	return invoke(ctx, method, request, response, conn, others...)
 }
 
 // addCapabilities sees only ordinary calls. Multiplexed ones inherit the capabilities of their stream.

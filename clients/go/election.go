@@ -39,7 +39,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	if err := checkValue(value); err != nil {
 		return err
 	}
-	_, err := ofRecipe(l.Txn(ctx)).Then(clientv3.OpPut(string(l.claim.key), value, clientv3.WithIgnoreLease())).Commit()
+	_, err := l.Txn(ctx).Then(clientv3.OpPut(string(l.claim.key), value, clientv3.WithIgnoreLease())).Commit()
 	return err
 }
 
@@ -63,14 +63,14 @@ func (l *Leadership) ChooseNext(ctx context.Context, value string) error {
 		case position < 0:
 			return ErrNoCandidate
 		case position == 0:
-			_, err = ofRecipe(l.Txn(ctx)).Then(clientv3.OpDelete(string(c.successorKey()))).Commit()
+			_, err = l.Txn(ctx).Then(clientv3.OpDelete(string(c.successorKey()))).Commit()
 			return err
 		case waiters[position].CreateRevision == told:
 			err = client.changedIn(ctx, response.Header.Revision, []keyRange{prefixRange(c.name + "/")}, func([]byte) bool { return true })
 		default:
 			told = waiters[position].CreateRevision
 			// The first waiter watches the key of the leader. When it leaves, the next one sees that key, and so on.
-			_, err = ofRecipe(l.Txn(ctx)).Then(
+			_, err = l.Txn(ctx).Then(
 				clientv3.OpPut(string(c.successorKey()), strconv.FormatInt(told, 10), clientv3.WithLease(c.owner)),
 				clientv3.OpPut(string(c.key), "", clientv3.WithIgnoreValue(), clientv3.WithIgnoreLease()),
 			).Commit()

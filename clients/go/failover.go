@@ -168,7 +168,7 @@ func hedgedAt[T any](outer context.Context, c *Client, p callTimeouts, attempt a
 	try := func(m *member) {
 		ctx := ctx
 		if !hasTried.Swap(true) {
-			ctx = withAttempt(ctx, &firstAttempt{isRepeatable: true})
+			ctx = withAttempt(ctx, &firstAttempt{})
 		}
 		v, err := attempt(ctx, m)
 		isAnswer := !c.isTransient(err)

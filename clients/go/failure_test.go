@@ -75,7 +75,7 @@ func TestAHolderWithoutAnswersIsAtRiskAndThenLost(t *testing.T) {
 	c.hang(0)
 	limited, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	fails(t, errOf(lock.Txn(limited).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
+	fails(t, errOf(lock.Txn(limited).Then(clientv3.OpPut("k", "")).Commit()), context.DeadlineExceeded)
 	receive(t, session.Risk())
 	equal(t, session.State() != tenure.Held, true)
 	c.lost(lock.Context(), tenure.DeadlinePassed)

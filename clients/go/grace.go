@@ -60,7 +60,7 @@ func (s *Session) Recover(ctx context.Context) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	recovered := &Session{Lease: lease}
+	recovered := newSession(lease)
 	s.mu.Lock()
 	orphans := maps.Clone(s.orphans)
 	s.mu.Unlock()

@@ -245,7 +245,7 @@ func (c *Client) sendUnheldGrant(ctx context.Context, lease *tenurepb.NewLease) 
 	if lease.TtlMs > 0 && len(lease.Keys) == 0 && len(lease.Resource) == 0 {
 		return c.sendGrant(ctx, new(pendingAttempts), lease)
 	}
-	return recipeWrite(ctx, c, grantAttempt(lease))
+	return write(ctx, c, grantAttempt(lease))
 }
 
 // grantAttempt returns one result for each lease.

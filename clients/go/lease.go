@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -45,6 +46,9 @@ type Lease struct {
 	next    scheduledRenewal // guarded by renewer.mu
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
+	// lockCount counts the locks of a session that are not unlocked.
+	lockCount atomic.Int32
+	isSession atomic.Bool
 
 	mu       sync.Mutex
 	deadline time.Duration

@@ -73,7 +73,7 @@ func TestResourcesHaveOneHolder(t *testing.T) {
 func TestOnlyAHeldResourceIsReportedAsLocked(t *testing.T) {
 	_, client, ctx := start(t, 1)
 	spec := tenure.Spec{TTL: time.Minute, Resource: "r", OnlyIfFree: true}
-	must(client.Etcd().Put(ctx, "r/1", "a holder without a lease"))(t)
+	must(client.Grant(ctx, spec))(t)
 	fails(t, errOf(client.Grant(ctx, spec)), tenure.ErrLocked)
 
 	spec.Resource = "free"

@@ -30,15 +30,10 @@ type lockRequest struct {
 	mode        mode
 	permits     int
 	onlyIfFree  bool
-	// upgradeOf is the token of the caller's own shared claim, which does not block the request. It is 0 except in [Lock.Upgrade].
-	upgradeOf int64
 }
 
 // blockingCount is how many claims it takes at most to block the request, unless it is shared.
 func (r lockRequest) blockingCount() int64 {
-	if r.upgradeOf != 0 {
-		return 2
-	}
 	return int64(max(r.permits, 1))
 }
 
@@ -46,7 +41,7 @@ func (r lockRequest) blockingCount() int64 {
 func (r lockRequest) isBlockedBy(ahead []*mvccpb.KeyValue) bool {
 	count := 0
 	for _, kv := range ahead {
-		if isInQueue(r.name, kv) && kv.CreateRevision != r.upgradeOf {
+		if isInQueue(r.name, kv) {
 			if count++; r.mode == exclusive || mode(kv.Value) != r.mode || count == r.permits {
 				return true
 			}
@@ -77,7 +72,9 @@ func (s *Session) lock(ctx context.Context, r lockRequest) (*Lock, error) {
 		} else if hasEnded(ctx) {
 			return nil, context.DeadlineExceeded
 		}
-		if lock, err := s.queue(ctx, r); err != errPassedOver {
+		lock, err := s.queue(ctx, r)
+		// A waiter whose claim was deleted has lost only its place.
+		if lost, isLost := errors.AsType[*LostError](err); err != errPassedOver && !(isLost && lost.Loss == ClaimDeleted) {
 			return lock, err
 		}
 	}
@@ -86,7 +83,7 @@ func (s *Session) lock(ctx context.Context, r lockRequest) (*Lock, error) {
 // queue takes one place in the queue, and waits. After an error, it gives the place up.
 func (s *Session) queue(ctx context.Context, r lockRequest) (*Lock, error) {
 	l, otherCount := s.join(r.name)
-	isTaken := otherCount > 0 && r.mode == exclusive && r.upgradeOf == 0
+	isTaken := otherCount > 0 && r.mode == exclusive
 	// Callers beyond the number of permits will wait, so their order matters.
 	mayShare := r.mode == shared || otherCount < r.permits
 	var c *claim
@@ -97,7 +94,11 @@ func (s *Session) queue(ctx context.Context, r lockRequest) (*Lock, error) {
 	} else if c, before, err = s.enter(ctx, l, r, mayShare); err == nil {
 		var revision int64
 		if revision, err = c.wait(ctx, before, r.onlyIfFree); err == nil {
-			return newLock(s, l, c, revision), nil
+			// Client.Close first ends the session, and then reads this count.
+			if s.lockCount.Add(1); s.Err() == nil {
+				return newLock(s, l, c, revision), nil
+			}
+			s.lockCount.Add(-1)
 		}
 	}
 	s.stopContending(l)
@@ -156,7 +157,6 @@ func (s *Session) enter(ctx context.Context, l *localQueue, r lockRequest, maySh
 	c = newClaim(s.Lease, owner, r.name)
 	c.child, c.mode, c.mayYield = child, r.mode, r.mode == exclusive
 	c.permits = int64(r.permits)
-	c.upgradeOf = r.upgradeOf
 	pending := new(pendingAttempts)
 	err = throughLockWait(ctx, r.onlyIfFree, func() error {
 		return persist(func() (err error) {

@@ -20,6 +20,8 @@ const guardDelay = 10 * time.Millisecond
 type Lock struct {
 	*acquisition
 	isUnlocked bool // guarded by acquisition.mu
+	// isUpgrade is set for the result of Upgrade, and for its re-entries.
+	isUpgrade bool
 }
 
 // acquisition is what a lock shares with its re-entries.
@@ -37,6 +39,9 @@ type acquisition struct {
 
 	mu      sync.Mutex
 	entries int
+	// upgradeCount counts the entries with isUpgrade, and a call of Upgrade that runs. upgradedAt is the revision of the last upgrade.
+	upgradeCount int
+	upgradedAt   int64
 }
 
 func newLock(s *Session, localQueue *localQueue, c *claim, revision int64) *Lock {
@@ -104,32 +109,10 @@ func (l *Lock) Reenter() (*Lock, error) {
 	if err := l.checkHandle(); err != nil {
 		return nil, err
 	}
-	l.entries++
-	return &Lock{acquisition: l.acquisition}, nil
-}
-
-// Upgrade returns an exclusive lock for the holder of a shared one. It never waits, because two readers would wait for each other: if
-// anyone else holds the lock or waits for it, it fails with a [LockedError]. The shared lock stays held in both cases, so unlock it too.
-func (l *Lock) Upgrade(ctx context.Context) (*Lock, error) {
-	if l.claim.mode != shared {
-		return nil, invalid("only a shared lock can be upgraded")
+	if l.entries++; l.isUpgrade {
+		l.upgradeCount++
 	}
-	l.mu.Lock()
-	err := l.checkHandle()
-	l.mu.Unlock()
-	if err != nil {
-		return nil, err
-	}
-	writer, err := l.session.lock(ctx, lockRequest{name: l.Name(), onlyIfFree: true, upgradeOf: l.Token()})
-	if err != nil {
-		return nil, err
-	}
-	// If the shared lock was broken, another writer may have changed what the caller has read.
-	if _, err := l.claim.verify(ctx); err != nil {
-		_ = writer.Unlock(ctx)
-		return nil, err
-	}
-	return writer, nil
+	return &Lock{acquisition: l.acquisition, isUpgrade: l.isUpgrade}, nil
 }
 
 // checkHandle needs the mutex.
@@ -151,13 +134,20 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	}
 	l.isUnlocked = true
 	l.entries--
+	if l.isUpgrade {
+		l.upgradeCount--
+	}
 	isLast, lost := l.entries == 0, l.loss()
+	endsUpgrade, upgradedAt := l.isUpgrade && l.upgradeCount == 0, l.upgradedAt
 	l.mu.Unlock()
-	if !isLast {
+	if !isLast && endsUpgrade && lost == nil {
+		return l.downgrade(ctx, upgradedAt)
+	} else if !isLast {
 		return lost
 	}
 
 	s, c := l.session, l.claim
+	s.lockCount.Add(-1)
 	l.guard.Stop()
 	if l.cancel(c.lost(Released)); l.endTerm != nil {
 		l.endTerm(context.Cause(l.holderCtx))
@@ -185,7 +175,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 func (l *Lock) Guard() clientv3.Cmp { return l.claim.comparison() }
 
 // Txn starts a transaction that has an effect only while the lock is held. Otherwise, Commit returns a [LostError]. Succeeded in the
-// response is about the caller's own comparisons. The transaction is sent once: without an answer, the error is [ErrUnknownOutcome].
+// response is about the caller's own comparisons. It is applied at most once, like that of [Client.Txn].
 func (l *Lock) Txn(ctx context.Context) clientv3.Txn {
 	return guarded(ctx, l.claim, l.loss, l.lose)
 }

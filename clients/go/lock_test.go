@@ -107,7 +107,7 @@ func TestDeletedClaimsAreLost(t *testing.T) {
 	fails(t, errOf(lock.Txn(ctx).Then(clientv3.OpPut("k", "2")).Commit()), tenure.ErrLost)
 	equal(t, must(client.Etcd().Txn(ctx).If(lock.Guard()).Commit())(t).Succeeded, false)
 	equal(t, string(must(client.Get(ctx, "k"))(t).Kvs[0].Value), "1")
-	fails(t, errOf(waiter()), tenure.ErrLost)
+	ok(t, must(waiter())(t).Unlock(ctx))
 	fails(t, lock.Unlock(ctx), tenure.ErrLost)
 
 	lock = must(session.Lock(ctx, "a"))(t)

@@ -1,4 +1,4 @@
-// The client's log, and its warnings about mistakes in the program.
+// The client's log.
 
 package tenure
 
@@ -7,8 +7,8 @@ import (
 	"log/slog"
 )
 
-// WithLogger replaces [slog.Default] as the client's logger. The client logs failed renewals, risks, losses, failovers, replaced connections
-// and mistakes in the program. Secrets, tokens and values are never logged.
+// WithLogger replaces [slog.Default] as the client's logger. The client logs failed renewals, risks, losses, failovers, and replaced
+// connections. Secrets, tokens and values are never logged.
 func WithLogger(logger *slog.Logger) Option {
 	return func(c *Client) { c.log = logger }
 }
@@ -31,13 +31,6 @@ func (defaultHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (defaultHandler) WithGroup(name string) slog.Handler {
 	return slog.Default().Handler().WithGroup(name)
-}
-
-// warnOnce reports a mistake in the program. The message must not depend on data, because it is kept.
-func (c *Client) warnOnce(message string) {
-	if _, isRepeat := c.warnings.LoadOrStore(message, true); !isRepeat {
-		c.log.Warn(message)
-	}
 }
 
 // recovering returns a logger that drops a record if its handler panics. The panic would interrupt a renewal or a release. If the program

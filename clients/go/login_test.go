@@ -31,10 +31,10 @@ func (c *cluster) refusing(refusal error, matches func(request any) bool) *tenur
 func TestALogoutFailsIfItsLoginFailsBeforeItWaitsForCaches(t *testing.T) {
 	c, _, ctx := start(t, 1)
 	logOut := func(refusal error) error {
-		store := c.refusing(refusal, func(request any) bool {
+		store := must(c.refusing(refusal, func(request any) bool {
 			_, isDeletion := request.(*pb.DeleteRangeRequest)
 			return isDeletion
-		}).NewWebSessions()
+		}).NewWebSessionsIn("shop"))(t)
 		return store.End(ctx, c.webSession(store, tenure.WebContent{User: "ann"}, time.Hour).ID())
 	}
 	ok(t, logOut(rpctypes.ErrGRPCPermissionDenied))

@@ -18,7 +18,7 @@ import (
 )
 
 // WithoutMultiplexing sends each request as an ordinary call of gRPC, as TENURE_MULTIPLEX=0 does. By default, the small requests of a busy
-// client share a stream, which is faster. Use this option if a proxy must see each call.
+// client share a stream, which is faster. A gRPC proxy always sees each call.
 func WithoutMultiplexing() Option {
 	return func(c *Client) { c.multiplexes = false }
 }
@@ -36,8 +36,7 @@ func (c *connection) hasSpareStreams() bool { return c.streamCount.Load() < 90 }
 // firstAttempt marks the context of a request's first attempt. Retries, hedged copies and probes lack it, so they do not depend on a stream
 // that may be the problem.
 type firstAttempt struct {
-	isRepeatable bool
-	waitFor      *tenurepb.CallWait
+	waitFor *tenurepb.CallWait
 }
 
 type firstAttemptKey struct{}

@@ -190,13 +190,13 @@ func TestCallsAndWaitersLeaveASilentStream(t *testing.T) {
 	c.makeBusy(client)
 }
 
-func TestACutStreamRepeatsOnlyWritesWithIDs(t *testing.T) {
+func TestAWriteOnACutStreamIsAppliedOnce(t *testing.T) {
 	c, admin, ctx := start(t, 1)
 	for i, cut := range []error{rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCInvalidAuthToken, context.Canceled} {
 		own, recipe := c.spied(clientv3.Config{}), c.spied(clientv3.Config{})
 		c.makeBusy(own)
 		own.cutWith.Store(&cut)
-		fails(t, c.put(own, "k", ""), tenure.ErrUnknownOutcome)
+		ok(t, c.put(own, "k", ""))
 		c.makeBusy(recipe)
 		recipe.cutWith.Store(&cut)
 		must(recipe.PutWithTTL(ctx, "k", "", time.Minute))(t)
@@ -245,6 +245,8 @@ func (c *cluster) checkCallsStayOrdinary(config clientv3.Config) {
 	client := c.spied(config)
 	for count := 0; count < 20; count += int(client.streamCount.Load()) {
 		ok(c, c.put(client, "k", ""))
+		_, err := client.Get(c.ctx, "k")
+		ok(c, err)
 	}
 	equal(c, client.callCount.Load(), 0)
 }
@@ -303,12 +305,12 @@ func TestAWaitWithoutAChangeIsFollowedByAWatch(t *testing.T) {
 	}
 }
 
-func TestABriefWaiterWithoutItsClaimGetsNoLock(t *testing.T) {
+func TestABriefWaiterWithoutItsClaimQueuesAgain(t *testing.T) {
 	c, admin, ctx := start(t, 1)
 	must(c.session(admin).Lock(ctx, "a"))(t)
 	waiter := c.briefWaiter(c.spied(clientv3.Config{}))
-	must(admin.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
-	fails(t, errOf(waiter()), tenure.ErrLost)
+	deleted := must(admin.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
+	equal(t, must(waiter())(t).Token() > deleted.Header.Revision, true)
 }
 
 func TestABriefWaiterYieldsToTheChosenSuccessor(t *testing.T) {

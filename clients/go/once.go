@@ -1,4 +1,4 @@
-// Writes that are not safe to repeat, and how the client knows that a request was never sent.
+// Writes to endpoints without write IDs, such as etcd, and how the client knows that a request was never sent.
 
 package tenure
 
@@ -31,9 +31,6 @@ func once[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (none T
 		}
 		var wasSent atomic.Bool
 		limited, cancel := context.WithTimeout(context.WithValue(ctx, sentFlag{}, &wasSent), c.timeout)
-		if !isRetry {
-			limited = withAttempt(limited, &firstAttempt{})
-		}
 		// If the member hangs, the next write goes to another one.
 		slow := time.AfterFunc(hedgeDelay, c.checkMember)
 		value, err := attempt(limited, m)

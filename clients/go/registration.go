@@ -84,11 +84,12 @@ func (c *Client) Register(service Service) (*Registration, error) {
 	}
 	r.registrar = &registrar{client: c, owner: r, key: instancesPrefix + spec.Holder, spec: spec}
 	var ctx context.Context
-	ctx, r.cancel = context.WithCancel(c.ctx)
+	ctx, r.cancel = context.WithCancel(c.releases.ctx)
+	c.releases.add(r)
 	go func() {
 		defer close(r.stopped)
 		r.registrar.run(ctx)
-		r.tell(nil, cmp.Or(context.Cause(c.ctx), ErrDeregistered))
+		r.tell(nil, cmp.Or(context.Cause(c.releases.ctx), ErrDeregistered))
 	}()
 	return r, nil
 }
@@ -190,8 +191,11 @@ func (r *Registration) Wait(ctx context.Context) error {
 func (r *Registration) Close() error {
 	r.cancel()
 	<-r.stopped
+	r.registrar.client.releases.remove(r)
 	if lease := r.registrar.lease; lease != nil {
 		return lease.Revoke(context.Background(), reasonDeregistered)
 	}
 	return nil
 }
+
+func (r *Registration) releaseAtClose() { _ = r.Close() }

@@ -47,9 +47,9 @@ func TestRenewalsThatACallerWaitsForAreNotDelayed(t *testing.T) {
 	c, admin, ctx := start(t, 1)
 	client, renewals := c.delayingClient()
 	ok(t, c.session(client).SetTTL(ctx, time.Hour))
-	_, session, err := admin.NewWebSessions().Create(ctx, tenure.WebContent{}, 0)
+	_, session, err := must(admin.NewWebSessionsIn("shop"))(t).Create(ctx, tenure.WebContent{}, 0)
 	ok(t, err)
-	ok(t, client.NewWebSessions().Touch(ctx, session))
+	ok(t, must(client.NewWebSessionsIn("shop"))(t).Touch(ctx, session))
 	for range max(len(renewals), 2) {
 		equal(t, *receive(t, renewals).MaxDelayMs, 0)
 	}

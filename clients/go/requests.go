@@ -30,7 +30,7 @@ func (c *Client) readTogether(ctx context.Context, reads []clientv3.Op) (keys []
 
 // swap writes only if a key still has this modification revision. That of a missing key is 0.
 func (c *Client) swap(ctx context.Context, key string, revision int64, writes ...clientv3.Op) (*clientv3.TxnResponse, error) {
-	return ofRecipe(c.Txn(ctx)).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).Then(writes...).Commit()
+	return c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).Then(writes...).Commit()
 }
 
 // unheld is a new lease that the client does not renew by itself.

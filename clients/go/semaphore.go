@@ -46,8 +46,7 @@ func (s *Session) TryAcquireEphemeral(ctx context.Context, name string, permits 
 	return s.lock(ctx, lockRequest{name: name, mode: ephemeral(permits), permits: permits, onlyIfFree: true})
 }
 
-// Resize changes the number of permits of a semaphore. If it decreases, holders keep their permits until they release them. Without an
-// answer, the error is [ErrUnknownOutcome].
+// Resize changes the number of permits of a semaphore. If it decreases, holders keep their permits until they release them.
 func (c *Client) Resize(ctx context.Context, name string, permits int) error {
 	if err := cmp.Or(checkName(name), checkPermits(permits)); err != nil {
 		return err

@@ -55,7 +55,12 @@ func (c *Client) NewSession(ctx context.Context, options ...SessionOption) (*Ses
 	if err != nil {
 		return nil, err
 	}
-	return &Session{Lease: lease}, nil
+	return newSession(lease), nil
+}
+
+func newSession(lease *Lease) *Session {
+	lease.isSession.Store(true)
+	return &Session{Lease: lease}
 }
 
 // Close ends the contexts of the session and its locks, and then revokes its lease.
@@ -64,7 +69,7 @@ func (s *Session) Close() error { return s.Revoke(context.Background(), "") }
 // Lock waits for a lock, in the order of arrival. The context limits only the wait. If its deadline passes while someone else holds the
 // lock, the error matches both [ErrLocked] and [context.DeadlineExceeded].
 //
-// It waits through outages as long as the session lives.
+// It waits through outages as long as the session lives. If its key is deleted, it queues again.
 //
 // Goroutines that share a session exclude each other too, and each has its own place in the queue. So a holder
 // must use [Lock.Reenter] or [Lock.Upgrade] instead of locking again.

@@ -100,7 +100,7 @@ func TestOnlyASoleReaderCanUpgrade(t *testing.T) {
 	fails(t, errOf(second.Upgrade(ctx)), tenure.ErrLost)
 
 	writer := must(first.Upgrade(ctx))(t)
-	equal(t, writer.Token() > second.Token(), true)
+	equal(t, writer.Token(), first.Token())
 	fails(t, errOf(writer.Upgrade(ctx)), tenure.ErrInvalid)
 	fails(t, errOf(first.Upgrade(ctx)), tenure.ErrLocked)
 	fails(t, errOf(other.TryLockShared(ctx, "a")), tenure.ErrLocked)
@@ -111,6 +111,20 @@ func TestOnlyASoleReaderCanUpgrade(t *testing.T) {
 	must(client.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
 	fails(t, errOf(broken.Upgrade(ctx)), tenure.ErrLost)
 	c.untilKeys(client, "a/", 0)
+}
+
+func TestAnUpgradeStaysAheadOfAWaitingWriter(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	reader := must(c.session(client).LockShared(ctx, "a"))(t)
+	waiter, locked := c.session(client), make(chan error, 1)
+	go func() { locked <- errOf(waiter.Lock(ctx, "a")) }()
+	c.untilKeys(client, "a/", 2)
+	writer := must(reader.Upgrade(ctx))(t)
+	ok(t, reader.Unlock(ctx))
+	must(writer.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit())(t)
+	equal(t, len(locked), 0)
+	ok(t, writer.Unlock(ctx))
+	ok(t, <-locked)
 }
 
 func TestAResizedSemaphoreAcceptsItsEarlierNumbers(t *testing.T) {

@@ -199,9 +199,9 @@ func TestSilentRenewalsAndConfirmationsAreRepeated(t *testing.T) {
 	c, admin, ctx := start(t, 1)
 	renewals, confirmations := &silencer{suffix: "/KeepAlive"}, &silencer{suffix: "/Confirm"}
 	renewals.silentUpTo.Store(2)
-	_, session, err := admin.NewWebSessions().Create(ctx, tenure.WebContent{}, 0)
+	_, session, err := must(admin.NewWebSessionsIn("shop"))(t).Create(ctx, tenure.WebContent{}, 0)
 	ok(t, err)
-	ok(t, c.connect(renewals.config()).NewWebSessions().Touch(ctx, session))
+	ok(t, must(c.connect(renewals.config()).NewWebSessionsIn("shop"))(t).Touch(ctx, session))
 
 	ok(t, admin.AllowCaches(ctx, "c/"))
 	must(c.connect(confirmations.config()).NewStrictCache(ctx, "c/", tenure.StrictOptions{}))(t)

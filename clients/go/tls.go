@@ -8,8 +8,11 @@ import (
 	"crypto/x509"
 	"net"
 	"os"
+	"slices"
+	"strings"
 	"sync/atomic"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 )
@@ -72,3 +75,16 @@ func (r *reloadingTLS) ClientHandshake(ctx context.Context, authority string, co
 }
 
 func (r *reloadingTLS) Clone() credentials.TransportCredentials { return r }
+
+// tlsOfEnvironment returns the TLS settings that belong to TENURE_ENDPOINTS. As for the commands, they do not apply to http:// or unix:.
+func tlsOfEnvironment(config clientv3.Config) ([]grpc.DialOption, error) {
+	files := TLSFiles{CA: os.Getenv("TENURE_CACERT"), Cert: os.Getenv("TENURE_CERT"), Key: os.Getenv("TENURE_CERT_KEY")}
+	isPlain := func(endpoint string) bool {
+		return strings.HasPrefix(endpoint, "http:") || strings.HasPrefix(endpoint, "unix:")
+	}
+	if files == (TLSFiles{}) || config.TLS != nil || slices.ContainsFunc(config.Endpoints, isPlain) {
+		return nil, nil
+	}
+	option, err := files.DialOption()
+	return []grpc.DialOption{option}, err
+}

@@ -1,10 +1,11 @@
-// Transactions that are sent once, to a member that answers. A lock or a lease can guard them.
+// Transactions that are applied at most once, at a member that answers. A lock or a lease can guard them.
 
 package tenure
 
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -16,8 +17,8 @@ func Active(id LeaseID, left time.Duration) clientv3.Cmp {
 	return clientv3.Compare(clientv3.Version(fmt.Sprintf("\x00lease/%x", uint64(id))), ">", max(left, 0).Milliseconds())
 }
 
-// Txn is like Txn of etcd's client, but uses the member that answers this client. The transaction is sent once: without an answer, the
-// error is [ErrUnknownOutcome].
+// Txn is like Txn of etcd's client, but uses the member that answers this client. It survives the loss of a member, and is applied at
+// most once. The error is [ErrUnknownOutcome] only if no member answers in time, or on etcd, which cannot recognize a repeat.
 func (c *Client) Txn(ctx context.Context) clientv3.Txn {
 	return &transaction{commit: func(t *transaction) (*clientv3.TxnResponse, error) { return c.commit(ctx, t) }}
 }
@@ -32,7 +33,6 @@ func guarded(ctx context.Context, c *claim, held func() error, lose func()) clie
 			return nil, err
 		}
 		outer := &transaction{when: []clientv3.Cmp{c.comparison()}, then: []clientv3.Op{clientv3.OpTxn(t.when, t.then, t.otherwise)}}
-		outer.isRecipe = t.isRecipe
 		response, err := c.lease.client.commit(ctx, outer)
 		switch {
 		case err != nil:
@@ -54,13 +54,6 @@ type transaction struct {
 	commit          func(*transaction) (*clientv3.TxnResponse, error)
 	when            []clientv3.Cmp
 	then, otherwise []clientv3.Op
-	isRecipe        bool
-}
-
-// ofRecipe gives a transaction of this package a write ID, so that it survives a failover.
-func ofRecipe(txn clientv3.Txn) clientv3.Txn {
-	txn.(*transaction).isRecipe = true
-	return txn
 }
 
 func (t *transaction) If(comparisons ...clientv3.Cmp) clientv3.Txn {
@@ -81,11 +74,18 @@ func (t *transaction) Else(ops ...clientv3.Op) clientv3.Txn {
 func (t *transaction) Commit() (*clientv3.TxnResponse, error) { return t.commit(t) }
 
 func (c *Client) commit(ctx context.Context, t *transaction) (*clientv3.TxnResponse, error) {
-	send := once[*clientv3.TxnResponse]
-	if t.isRecipe {
-		send = recipeWrite
+	send := write[*clientv3.TxnResponse]
+	if !hasWrite(t.then) && !hasWrite(t.otherwise) {
+		send = call
 	}
 	return send(ctx, c, func(ctx context.Context, m *member) (*clientv3.TxnResponse, error) {
 		return m.etcd.Txn(ctx).If(t.when...).Then(t.then...).Else(t.otherwise...).Commit()
+	})
+}
+
+func hasWrite(ops []clientv3.Op) bool {
+	return slices.ContainsFunc(ops, func(op clientv3.Op) bool {
+		_, then, otherwise := op.Txn()
+		return op.IsPut() || op.IsDelete() || hasWrite(then) || hasWrite(otherwise)
 	})
 }

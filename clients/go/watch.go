@@ -17,6 +17,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
 // probeInterval is how often a client with watches checks that their member answers.
@@ -76,6 +78,8 @@ type mirroring struct {
 	watchdog *watchdog
 	// keys is compared with the cluster for each new stream, including the first one. Only the handler may change it.
 	keys keyValues
+	// historyID is that of the keys. Without one, a watch with keys cannot resume.
+	historyID string
 }
 
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false.
@@ -87,7 +91,7 @@ func (c *Client) watch(
 		pb.Watch_WatchClient
 		first *pb.WatchResponse
 	}
-	dog := cmp.Or(mirror.watchdog, newWatchdog())
+	dog, isResumed := cmp.Or(mirror.watchdog, newWatchdog()), false
 	for {
 		after := revision
 		open := func(ctx context.Context, m *member) (opened, error) {
@@ -106,10 +110,11 @@ func (c *Client) watch(
 			c.monitor(ctx)
 			dog.traffic.Store(ctx.traffic)
 			if mirror.keys != nil {
-				if err := c.checkHistory(ctx, keys, mirror.keys, revision); err != nil {
+				if err := c.checkHistory(ctx, keys, mirror, revision, isResumed); err != nil {
 					return err
 				}
 			}
+			isResumed = true
 			// The reader of the stream gets the error too.
 			receive := dog.guard(ctx, stream, func(request *pb.WatchRequest) { _ = stream.Send(request) })
 			for response := stream.first; err == nil; response, err = receive() {
@@ -142,14 +147,31 @@ func (c *Client) watch(
 	}
 }
 
-// checkHistory returns errCompacted if the server's data was replaced since the copy was made. Such a server has the same cluster ID,
-// and may soon have a higher revision.
-func (c *Client) checkHistory(ctx context.Context, s keyRange, copied keyValues, revision int64) error {
-	request := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Revision: revision, Limit: 1}
-	request.SortTarget, request.SortOrder = pb.RangeRequest_MOD, pb.RangeRequest_DESCEND
-	if copied.isSmall() {
-		request.Limit += int64(len(copied))
+// historyID changes when the cluster's data is replaced. It is empty if the server does not tell it, as etcd.
+func (c *Client) historyID(ctx context.Context) (string, error) {
+	status, err := call(ctx, c, func(ctx context.Context, m *member) (*tenurepb.UpgradeStatusResponse, error) {
+		return tenurepb.NewUpgradesClient(m).Status(ctx, &tenurepb.UpgradeStatusRequest{})
+	})
+	if errors.Is(err, ErrUnavailable) || ctx.Err() != nil {
+		return "", err
 	}
+	return status.GetHistoryId(), nil
+}
+
+// checkHistory returns errCompacted if the server's data may have been replaced since the copy was made. A server that runs on an old copy
+// of its directory keeps its history ID, so this also compares the count and the newest key.
+func (c *Client) checkHistory(ctx context.Context, s keyRange, mirror mirroring, revision int64, isResumed bool) error {
+	if mirror.historyID == "" && isResumed {
+		return errCompacted
+	} else if mirror.historyID != "" {
+		if id, err := c.historyID(ctx); err != nil {
+			return err
+		} else if id != mirror.historyID {
+			return errCompacted
+		}
+	}
+	request, copied := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Revision: revision, Limit: 1}, mirror.keys
+	request.SortTarget, request.SortOrder = pb.RangeRequest_MOD, pb.RangeRequest_DESCEND
 	found, err := c.read(ctx, request)
 	if isUnanswered(err) {
 		return err

@@ -103,7 +103,7 @@ func (c *webChange) prepare(ctx context.Context) (old, changed *WebSession, _ er
 		changed.ID = c.newID
 		if err := c.callFunction(&changed.WebContent); err != nil {
 			return nil, nil, err
-		} else if err := c.store.normalize(changed); err != nil {
+		} else if err := changed.normalize(); err != nil {
 			return nil, nil, err
 		}
 	}

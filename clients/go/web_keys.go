@@ -9,7 +9,7 @@ import (
 
 var namespacePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// webKeys is what all keys of a namespace begin with. It is empty for sessions without a namespace.
+// webKeys is what all keys of a namespace begin with.
 type webKeys string
 
 func webKeysIn(namespace string) (webKeys, error) {

@@ -85,7 +85,7 @@ type WebContent struct {
 	// Idle ends the session if it is not touched for this long. The default is 30 minutes, and the minimum is 1 s.
 	Idle time.Duration
 	// Data takes all that json.Marshal accepts. It comes back as json.Unmarshal returns it, with json.Number for numbers. The store
-	// logs a warning if JSON does not keep a part of it, such as an unexported field.
+	// refuses data of which JSON would drop or change a part, such as an unexported field.
 	Data map[string]any
 }
 
@@ -169,6 +169,8 @@ func (s *WebSession) normalize() error {
 	}
 	if err != nil {
 		return invalid("the data of the session cannot be stored: %v", err)
+	} else if loss := items.Loss(s.Data); loss != "" {
+		return invalid("a web session is stored as JSON, which does not keep %s", loss)
 	}
 	s.Idle, s.Data = s.Idle.Truncate(time.Millisecond), document["data"].(items.Items)
 	return nil

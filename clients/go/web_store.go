@@ -10,7 +10,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/tenure/tenure/clients/go/internal/items"
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
@@ -41,20 +40,13 @@ func (c *Client) NewWebSessionsIn(namespace string) (*WebSessions, error) {
 	return &WebSessions{client: c, keys: keys, touches: newTouches(c)}, nil
 }
 
-// NewWebSessions returns a store without a namespace, and logs a warning: all such applications on a cluster accept each other's tokens.
-// Prefer [Client.NewWebSessionsIn]. The user must be allowed to read and write the prefixes /sessions/ and /sessions-by-user/.
-func (c *Client) NewWebSessions() *WebSessions {
-	c.warnOnce("web sessions have no namespace, so this application shares its logins with others; set one with NewWebSessionsIn")
-	return &WebSessions{client: c, touches: newTouches(c)}
-}
-
 // Create creates a session. Unless the lifetime is 0, the session ends after that time even if it is in use.
 func (w *WebSessions) Create(ctx context.Context, content WebContent, lifetime time.Duration) (WebToken, *WebSession, error) {
 	token := newWebToken()
 	s := &WebSession{ID: token.ID(), WebContent: content, keys: w.keys}
 	if lifetime != 0 && lifetime < webTimeMin {
 		return WebToken{}, nil, invalid("the lifetime of a session must be 0 or at least %v, not %v", webTimeMin, lifetime)
-	} else if err := w.normalize(s); err != nil {
+	} else if err := s.normalize(); err != nil {
 		return WebToken{}, nil, err
 	}
 	granted, err := w.grant(ctx, s.Idle, lifetime, s.entries())
@@ -106,18 +98,6 @@ func (w *WebSessions) Rotate(ctx context.Context, id WebSessionID) (WebToken, *W
 		return WebToken{}, nil, err
 	}
 	return token, s, nil
-}
-
-// normalize also warns about data that a read will not return.
-func (w *WebSessions) normalize(s *WebSession) error {
-	given := s.Data
-	if err := s.normalize(); err != nil {
-		return err
-	}
-	if loss := items.Loss(given); loss != "" {
-		w.client.warnOnce("a web session is stored as JSON, which does not keep " + loss)
-	}
-	return nil
 }
 
 // leaseFor returns a lease whose TTL is the new idle timeout. The server never shortens the remaining time, so that needs a new lease.

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
+	"math/big"
 	"os"
 	"os/exec"
 	"strings"
@@ -41,9 +42,9 @@ func TestTokensAreCanonicalAndNeverPrinted(t *testing.T) {
 
 func TestWebSessionsAreSharedWithRust(t *testing.T) {
 	c, client, ctx := start(t, 1)
-	store, user := client.NewWebSessions(), "a/b%2F 日本"
+	store, user := must(client.NewWebSessionsIn("shop"))(t), "a/b%2F 日本"
 	own := c.webSession(store, tenure.WebContent{User: user, Data: map[string]any{"n": uint64(1 << 63), "o": map[string]int{"a": 1}}}, 0)
-	c.run("session", "set", `{"o": {"b": "<2>"}}`, own.ID().String())
+	c.run("session", "--namespace=shop", "set", `{"o": {"b": "<2>"}}`, own.ID().String())
 	changed := must(store.Change(ctx, own.ID(), func(content *tenure.WebContent) error {
 		content.Merge(map[string]any{"o": map[string]any{"a": nil}})
 		return nil
@@ -52,25 +53,25 @@ func TestWebSessionsAreSharedWithRust(t *testing.T) {
 	rotated, _, err := store.Rotate(ctx, own.ID())
 	ok(t, err)
 	fails(t, errOf(store.Get(ctx, own.ID())), tenure.ErrNoWebSession)
-	equal(t, c.run("session", "ls", user, "-o", "name"), rotated.ID().String())
-	equal(t, c.run("session", "get", "-o", "name", "--", rotated.Secret()), rotated.ID().String())
+	equal(t, c.run("session", "--namespace=shop", "ls", user, "-o", "name"), rotated.ID().String())
+	equal(t, c.run("session", "--namespace=shop", "get", "-o", "name", "--", rotated.Secret()), rotated.ID().String())
 
-	rust := must(tenure.ParseWebToken(c.run("session", "create", user, "--idle", "5m")))(t)
+	rust := must(tenure.ParseWebToken(c.run("session", "--namespace=shop", "create", user, "--idle", "5m")))(t)
 	equal(t, must(store.Get(ctx, rust.ID()))(t).Idle, 5*time.Minute)
 	other := c.webSession(store, tenure.WebContent{User: "a"}, 0)
 	equal(t, len(must(store.OfUser(ctx, user))(t)), 2)
 	equal(t, must(store.EndAll(ctx, "a"))(t), 1)
 	ok(t, store.End(ctx, other.ID()))
 	equal(t, must(store.EndAll(ctx, user))(t), 2)
-	c.untilKeys(client, "/sessions", 0)
+	c.untilKeys(client, "/web-sessions/shop/sessions", 0)
 	fails(t, errOf(store.Change(ctx, rust.ID(), nil)), tenure.ErrNoWebSession)
 }
 
 func TestConcurrentChangesOfAWebSessionAreKept(t *testing.T) {
 	c, client, ctx := start(t, 1)
-	store := client.NewWebSessions()
+	store := must(client.NewWebSessionsIn("shop"))(t)
 	id := c.webSession(store, tenure.WebContent{}, 0).ID()
-	key := "/sessions/" + id.String()
+	key := "/web-sessions/shop/sessions/" + id.String()
 	must(client.Etcd().Put(ctx, key, `{"user":"","idle_ms":1800000,"data":{},"tower":{"writers":[]}}`, clientv3.WithIgnoreLease()))(t)
 	var results []func() (*tenure.WebSession, error)
 	for range 8 {
@@ -93,10 +94,10 @@ func TestConcurrentChangesOfAWebSessionAreKept(t *testing.T) {
 
 func TestTheLeaseOfAWebSessionFollowsItsIdleTimeout(t *testing.T) {
 	c, client, ctx := start(t, 1)
-	store := client.NewWebSessions()
+	store := must(client.NewWebSessionsIn("shop"))(t)
 	id := c.webSession(store, tenure.WebContent{User: "ann", Idle: time.Minute}, time.Hour).ID()
 	lease := func() *tenurepb.Lease {
-		return must(client.List(ctx, &tenurepb.ListRequest{Ids: []int64{int64(c.leaseOfKey(client, "/sessions/"+id.String()))}}))(t)[0]
+		return must(client.List(ctx, &tenurepb.ListRequest{Ids: []int64{int64(c.leaseOfKey(client, "/web-sessions/shop/sessions/"+id.String()))}}))(t)[0]
 	}
 	var session *tenure.WebSession
 	for _, idle := range []time.Duration{2 * time.Minute, 10 * time.Second} {
@@ -106,7 +107,7 @@ func TestTheLeaseOfAWebSessionFollowsItsIdleTimeout(t *testing.T) {
 		equal(t, lease().LifetimeMs > 0 && lease().LifetimeMs <= 3_600_000, true)
 	}
 	// The first store collects the touch. The second knows nothing about the lease, so it renews at once.
-	for _, store := range []*tenure.WebSessions{store, client.NewWebSessions()} {
+	for _, store := range []*tenure.WebSessions{store, must(client.NewWebSessionsIn("shop"))(t)} {
 		c.until("time has passed", func() bool { return lease().RemainingMs < 9700 })
 		before, later := time.Now(), time.Duration(lease().RemainingMs+200)*time.Millisecond
 		ok(t, store.Touch(ctx, session))
@@ -116,13 +117,13 @@ func TestTheLeaseOfAWebSessionFollowsItsIdleTimeout(t *testing.T) {
 
 func TestWebSessionsHaveLimits(t *testing.T) {
 	c, client, ctx := start(t, 1)
-	store := client.NewWebSessions()
+	store := must(client.NewWebSessionsIn("shop"))(t)
 	nested := func(depth int) map[string]any {
 		return map[string]any{"k": json.RawMessage(strings.Repeat("[", depth) + strings.Repeat("]", depth))}
 	}
 	largest := strings.Repeat("<", 65536-len(`{"user":"","idle_ms":1800000,"data":{"k":""}}`))
 	for _, good := range []map[string]any{nested(125), {"k": largest}} {
-		c.run("session", "set", "{}", c.webSession(store, tenure.WebContent{Data: good}, 0).ID().String())
+		c.run("session", "--namespace=shop", "set", "{}", c.webSession(store, tenure.WebContent{Data: good}, 0).ID().String())
 	}
 	for _, bad := range []tenure.WebContent{
 		{User: strings.Repeat("a", 257)}, {User: "\xff"}, {Idle: time.Millisecond}, {Data: nested(126)},
@@ -153,7 +154,7 @@ func TestCachesServicesSetsAndWebSessionsNeedOnlyTheirOwnKeys(t *testing.T) {
 		must(admin.RoleAdd(ctx, name))(t)
 		must(admin.UserGrantRole(ctx, name, name))(t)
 	}
-	prefixes := "f/ /services/web/ /maintenance/web/ /config/shop /config-overrides/shop/ /sessions/ /sessions-by-user/"
+	prefixes := "f/ /services/web/ /maintenance/web/ /config/shop /config-overrides/shop/ /web-sessions/shop/"
 	for _, prefix := range strings.Fields(prefixes) {
 		end := clientv3.GetPrefixRangeEnd(prefix)
 		must(admin.RoleGrantPermission(ctx, "shop", prefix, end, clientv3.PermissionType(clientv3.PermReadWrite)))(t)
@@ -177,10 +178,10 @@ func TestCachesServicesSetsAndWebSessionsNeedOnlyTheirOwnKeys(t *testing.T) {
 	c.until("the parent is refused", func() bool { return strings.Contains(fmt.Sprint(reader.Err()), `extends "secrets"`) })
 	fails(t, reader.Err(), tenure.ErrPermission)
 
-	store := client.NewWebSessions()
+	store := must(client.NewWebSessionsIn("shop"))(t)
 	id := c.webSession(store, tenure.WebContent{User: "ann"}, time.Hour).ID()
 	session := must(store.Change(ctx, id, func(content *tenure.WebContent) error { content.Idle = time.Minute; return nil }))(t)
-	ok(t, client.NewWebSessions().Touch(ctx, session))
+	ok(t, must(client.NewWebSessionsIn("shop"))(t).Touch(ctx, session))
 	equal(t, must(store.EndAll(ctx, "ann"))(t), 1)
 }
 
@@ -189,7 +190,7 @@ func TestATokenIsValidOnlyInItsNamespace(t *testing.T) {
 	for _, bad := range []string{"", ".a", "-a", "a/b", "a b", "a\n", "é", strings.Repeat("a", 65)} {
 		fails(t, errOf(client.NewWebSessionsIn(bad)), tenure.ErrInvalid)
 	}
-	stores := []*tenure.WebSessions{client.NewWebSessions()}
+	var stores []*tenure.WebSessions
 	for _, name := range []string{"shop", "shop.-_" + strings.Repeat("A", 57)} {
 		stores = append(stores, must(client.NewWebSessionsIn(name))(t))
 	}
@@ -229,4 +230,24 @@ func TestANamespaceNeedsOnlyItsPrefix(t *testing.T) {
 	ok(t, store.End(ctx, session.ID))
 	equal[any](t, deleted.Load(), "/web-sessions/shop/sessions/")
 	equal(t, c.keyCount(client, "/web-sessions/shop/"), 0)
+}
+
+func TestDataThatJSONWouldChangeIsRefused(t *testing.T) {
+	c, client, ctx := start(t, 1)
+	store := must(client.NewWebSessionsIn("shop"))(t)
+	type named struct{ Name string }
+	type account struct {
+		named
+		password string
+		cached   int `json:"-"`
+	}
+	kept := []any{account{named: named{"ann"}, cached: 1}, time.Now(), big.NewInt(7), []byte("\xff"), "\ufffd", nil}
+	id := c.webSession(store, tenure.WebContent{Data: map[string]any{"k": kept}}, 0).ID()
+	for _, value := range []any{&account{password: "hunter2"}, "hunter2\xff"} {
+		_, _, err := store.Create(ctx, tenure.WebContent{Data: map[string]any{"k": value}}, 0)
+		fails(t, err, tenure.ErrInvalid)
+		equal(t, strings.Contains(err.Error(), "hunter2"), false)
+		change := func(content *tenure.WebContent) error { content.Data["k"] = value; return nil }
+		fails(t, errOf(store.Change(ctx, id, change)), tenure.ErrInvalid)
+	}
 }

@@ -22,8 +22,8 @@ var (
 	errNoRepeat   = status.Error(codes.Unavailable, "the endpoint keeps no receipts, so the write cannot be repeated there")
 )
 
-// recipeWrite sends a write with an ID if the cluster supports that, and otherwise once.
-func recipeWrite[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (T, error) {
+// write sends a write with an ID if the cluster supports that, and otherwise once.
+func write[T any](ctx context.Context, c *Client, attempt attemptFunc[T]) (T, error) {
 	w := writeWithID[T]{client: c, callTimeouts: c.defaultTimeouts(), pendingAttempts: new(pendingAttempts), attempt: attempt}
 	value, err := w.send(ctx)
 	if err == errNoReceipts {
@@ -88,7 +88,7 @@ func (w *writeWithID[T]) send(ctx context.Context) (none T, _ error) {
 
 // sendAs sends all attempts with one ID, and only to endpoints that keep receipts.
 func (w *writeWithID[T]) sendAs(ctx context.Context, id string) (T, error) {
-	write := tracked(w.pendingAttempts, func(ctx context.Context, m *member) (T, error) {
+	send := tracked(w.pendingAttempts, func(ctx context.Context, m *member) (T, error) {
 		value, err := w.attempt(context.WithValue(ctx, writeIDKey{}, id), m)
 		// A proxy's own errors, such as HTTP 408, have the code Unknown.
 		if err == nil || code(err) == codes.Unknown && !isUnanswered(err) && !isDeclined(err) && !isLockWait(err) {
@@ -102,7 +102,7 @@ func (w *writeWithID[T]) sendAs(ctx context.Context, id string) (T, error) {
 			case err != nil:
 				return none, err
 			case keeps:
-				return write(ctx, m)
+				return send(ctx, m)
 			case w.mayBeApplied():
 				return none, errNoRepeat
 			}

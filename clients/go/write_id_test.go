@@ -97,7 +97,7 @@ func TestTheWritesOfRecipesSurviveLostAnswersAndLateDuplicates(t *testing.T) {
 	survives(err)
 	ok(t, client.Revoke(ctx, "", detached, held.ID()))
 
-	store, changeCount := client.NewWebSessions(), 0
+	store, changeCount := must(client.NewWebSessionsIn("shop"))(t), 0
 	token, _, err := store.Create(ctx, tenure.WebContent{}, 0)
 	survives(err)
 	survives(errOf(store.Change(ctx, token.ID(), func(content *tenure.WebContent) error {
@@ -255,7 +255,7 @@ func TestHTTP500FromAProxyIsNoAnswer(t *testing.T) {
 	t.Cleanup(proxy.Close)
 
 	client := c.connect(clientv3.Config{Endpoints: []string{proxy.URL}})
-	fails(t, errOf(client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
+	must(client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit())(t)
 	must(client.PutWithTTL(ctx, "k", "", time.Minute))(t)
 	equal(t, must(client.Get(ctx, "k"))(t).Kvs[0].Version, 2)
 }
@@ -275,7 +275,8 @@ func TestAProgramsInterceptorMayWrapErrors(t *testing.T) {
 			}
 			return nil
 		}))
-	fails(t, errOf(c.connect(config).Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
+	client := c.connect(config, tenure.WithRequestTimeout(5*time.Second))
+	fails(t, errOf(client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
 }
 
 func TestAProgramsWriteLeavesAMemberThatCannotKeepUp(t *testing.T) {
@@ -294,15 +295,16 @@ func TestAProgramsWriteLeavesAMemberThatCannotKeepUp(t *testing.T) {
 	must(client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit())(t)
 }
 
-func TestAProgramsWriteIsNotRepeatedIfAProxyCancelsIt(t *testing.T) {
+func TestAProgramsWriteIsAppliedOnceIfAProxyCancelsIt(t *testing.T) {
 	c, _, ctx := start(t, 1)
+	var wasCancelled atomic.Bool
 	client := c.connect(aroundCall(func(a attempt) error {
-		if err := a.send(); !a.is("Txn") {
+		if err := a.send(); !a.is("Txn") || wasCancelled.Swap(true) {
 			return err
 		}
 		return status.Error(codes.Canceled, "stream terminated by RST_STREAM with error code: CANCEL")
 	}))
-	fails(t, errOf(client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit()), tenure.ErrUnknownOutcome)
+	must(client.Txn(ctx).Then(clientv3.OpPut("k", "")).Commit())(t)
 	equal(t, must(client.Get(ctx, "k"))(t).Kvs[0].Version, 1)
 }
 

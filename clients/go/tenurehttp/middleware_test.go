@@ -38,8 +38,9 @@ func newBrowser(t *testing.T) *browser {
 	t.Parallel()
 	b := &browser{T: t, server: tenuretest.Start(t)}
 	b.client = b.server.Client(t)
-	var err error
-	b.sessions, err = tenurehttp.Sessions(b.client.NewWebSessions(), tenurehttp.Options{Logger: slog.New(slog.DiscardHandler)})
+	store, err := b.client.NewWebSessionsIn("shop")
+	b.is(err, nil)
+	b.sessions, err = tenurehttp.Sessions(store, tenurehttp.Options{Logger: slog.New(slog.DiscardHandler)})
 	b.is(err, nil)
 	return b
 }
@@ -75,7 +76,7 @@ func (b *browser) sees(want string) {
 }
 
 func (b *browser) sessionCount() int64 {
-	found, err := b.client.Get(b.Context(), "/sessions/", clientv3.WithPrefix())
+	found, err := b.client.Get(b.Context(), "/web-sessions/shop/sessions/", clientv3.WithPrefix())
 	b.is(err, nil)
 	return found.Count
 }
@@ -111,7 +112,7 @@ func TestOnlyVisitorsWhoStoreSomethingGetASession(t *testing.T) {
 	b.equal(header["Set-Cookie"], "[session="+b.cookie.Value+"; Path=/; HttpOnly; Secure; SameSite=Lax]")
 	b.equal(header.Get("Cache-Control")+" "+header.Get("Vary"), "no-store Cookie")
 	b.sees("/tea")
-	b.equal(strings.Contains(b.server.Run(t, "session", "get", "--", b.cookie.Value), `{"cart":"tea"}`), true)
+	b.equal(strings.Contains(b.server.Run(t, "session", "--namespace=shop", "get", "--", b.cookie.Value), `{"cart":"tea"}`), true)
 }
 
 func TestSigningInReplacesTheToken(t *testing.T) {
@@ -140,7 +141,7 @@ func TestConcurrentRequestsKeepChangesButNoEndedSession(t *testing.T) {
 	})
 	b.sees("ann/tea")
 	b.visit(func(_ http.ResponseWriter, slow *tenurehttp.Session) {
-		b.server.Run(t, "session", "end", "--user", "ann")
+		b.server.Run(t, "session", "--namespace=shop", "end", "--user", "ann")
 		b.is(slow.Set(ctx, "theme", "light"), tenure.ErrNoWebSession)
 	})
 	b.equal(b.sessionCount(), 0)
@@ -148,7 +149,8 @@ func TestConcurrentRequestsKeepChangesButNoEndedSession(t *testing.T) {
 
 func TestRequestsRestartTheIdleTimeout(t *testing.T) {
 	b := newBrowser(t)
-	b.cookie = &http.Cookie{Name: "session", Value: strings.TrimSpace(b.server.Run(t, "session", "create", "ann", "--idle", "1h"))}
+	token := b.server.Run(t, "session", "--namespace=shop", "create", "ann", "--idle", "1h")
+	b.cookie = &http.Cookie{Name: "session", Value: strings.TrimSpace(token)}
 	end := func() time.Time {
 		leases, err := b.client.List(t.Context(), nil)
 		b.is(err, nil)
@@ -162,10 +164,21 @@ func TestRequestsRestartTheIdleTimeout(t *testing.T) {
 	b.equal(end().After(visited.Add(time.Hour-100*time.Millisecond)), true)
 }
 
+func TestAVisitorWithADamagedSessionCanSignInAgain(t *testing.T) {
+	b := newBrowser(t)
+	signIn := func(s *tenurehttp.Session) error { return s.SignIn(t.Context(), "ann") }
+	b.change(signIn)
+	found, err := b.client.Get(t.Context(), "/web-sessions/shop/sessions/", clientv3.WithPrefix())
+	b.is(err, nil)
+	b.server.Run(t, "put", string(found.Kvs[0].Key), "{")
+	b.change(signIn)
+	b.equal(b.sessionCount(), int64(2))
+}
+
 func TestAnOutageIsNoLogout(t *testing.T) {
 	b := newBrowser(t)
 	b.change(func(s *tenurehttp.Session) error { return s.SignIn(t.Context(), "ann") })
-	store := b.server.Client(t, tenure.WithRequestTimeout(100*time.Millisecond)).NewWebSessions()
+	store, _ := b.server.Client(t, tenure.WithRequestTimeout(100*time.Millisecond)).NewWebSessionsIn("shop")
 	b.sessions, _ = tenurehttp.Sessions(store, tenurehttp.Options{Logger: slog.New(slog.DiscardHandler)})
 	b.server.Stop()
 	response := b.visit(func(http.ResponseWriter, *tenurehttp.Session) { t.Error("the handler has run") })

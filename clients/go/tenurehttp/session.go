@@ -44,6 +44,10 @@ func (s *Session) load(r *http.Request) error {
 		stored, err := s.store.Get(r.Context(), id)
 		if errors.Is(err, tenure.ErrNoWebSession) {
 			continue
+		} else if errors.Is(err, tenure.ErrDamaged) {
+			// Otherwise, the visitor could not even sign in again.
+			s.options.Logger.WarnContext(r.Context(), "a damaged web session counts as missing", "error", err)
+			continue
 		} else if err != nil {
 			return err
 		}

@@ -2,7 +2,8 @@
 //
 // It runs the program that TENURE_BIN names, or else "tenure" from the PATH. It needs a Unix shell.
 //
-// If the tested code takes its endpoints from the environment, call [Server.Setenv] to keep it away from a real cluster.
+// While a server runs, clients that have read other endpoints from TENURE_ENDPOINTS refuse their calls, so that they cannot change a real
+// cluster. [Server.Setenv] points new clients to the server instead.
 package tenuretest
 
 import (
@@ -47,6 +48,8 @@ func Start(t testing.TB, flags ...string) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// An outage in the test must not end the protection.
+	t.Cleanup(environment.TestServers.Add(s.Endpoint))
 	t.Cleanup(s.Stop)
 	return s
 }
@@ -107,17 +110,13 @@ func cleanEnvironment() []string {
 	})
 }
 
-// Setenv points TENURE_ENDPOINTS to this server until the test ends, also for child processes. Clients that have read the previous value
-// refuse their calls during that time, unless it names a test server. ETCDCTL_ENDPOINTS is replaced too if it is set.
+// Setenv points TENURE_ENDPOINTS to this server until the test ends, also for child processes. ETCDCTL_ENDPOINTS is replaced too
+// if it is set.
 //
 // Like [testing.T.Setenv], it affects the whole process, so it panics in parallel tests.
 func (s *Server) Setenv(t testing.TB) {
 	t.Helper()
-	previous := os.Getenv(environment.Variable)
 	t.Setenv(environment.Variable, s.Endpoint)
-	if previous != s.Endpoint {
-		t.Cleanup(environment.Replaced.Add(previous))
-	}
 	// etcdctl refuses --endpoints if this variable is set.
 	if os.Getenv("ETCDCTL_ENDPOINTS") != "" {
 		t.Setenv("ETCDCTL_ENDPOINTS", s.Endpoint)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"os/exec"
@@ -138,18 +137,11 @@ func TestClientsFromTheEnvironmentDoNotReachTheRealCluster(t *testing.T) {
 	_, err = early.Get(t.Context(), "k")
 	is(t, err, nil)
 
-	t.Run("without Setenv, they only warn", func(t *testing.T) {
-		var log strings.Builder
-		tenuretest.Start(t)
-		late := connect(t, tenure.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		for _, client := range []*tenure.Client{early, late, late} {
-			before := callCount.Load()
-			if _, err := client.Etcd().Get(t.Context(), "k"); err != nil || callCount.Load() == before {
-				t.Fatalf("the call has not reached the cluster: %v", err)
-			}
-		}
-		if strings.Count(log.String(), "call Server.Setenv") != 1 {
-			t.Fatalf("want one warning, got: %s", &log)
+	t.Run("without Setenv", func(t *testing.T) {
+		tenuretest.Start(t).Stop()
+		for _, client := range []*tenure.Client{early, connect(t)} {
+			_, err := client.Get(t.Context(), "k")
+			is(t, err, tenure.ErrInvalid)
 		}
 	})
 }

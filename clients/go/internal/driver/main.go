@@ -79,7 +79,6 @@ type driver struct {
 	leading map[string]*tenure.Leadership
 	leases  map[tenure.LeaseID]*tenure.Lease
 
-	web            *tenure.WebSessions
 	webByNamespace map[string]*tenure.WebSessions
 	registrations  map[string]*tenure.Registration
 	lists          map[string]*tenure.InstanceList

@@ -49,10 +49,7 @@ func (d *driver) runWeb(c command) (fields, error) {
 
 func (d *driver) webStore(namespace *string) (_ *tenure.WebSessions, err error) {
 	if namespace == nil {
-		if d.web == nil {
-			d.web = d.client.NewWebSessions()
-		}
-		return d.web, nil
+		namespace = new("drivers")
 	}
 	if d.webByNamespace[*namespace] == nil {
 		d.webByNamespace[*namespace], err = d.client.NewWebSessionsIn(*namespace)

@@ -1,5 +1,5 @@
 // Package environment reads the endpoints for tenure.Connect from the environment. These may lead to a real cluster, so tenuretest uses
-// this package to warn about their use during a test, or to prevent it.
+// this package to refuse their use during a test.
 package environment
 
 import (
@@ -17,19 +17,15 @@ import (
 // Variable has the endpoints, separated by commas.
 const Variable = "TENURE_ENDPOINTS"
 
-var errReplaced = status.Error(codes.InvalidArgument, "this client has read "+Variable+
-	" before the test called Server.Setenv, so it may lead to a real cluster; connect after that call, or use Server.Client")
+var errRealCluster = status.Error(codes.InvalidArgument, "a test server runs, but this client has read other endpoints from "+Variable+
+	", which may lead to a real cluster; use Server.Client, or connect after Server.Setenv")
 
-var (
-	// TestServers has the endpoints of the running test servers.
-	TestServers List
-	// Replaced has the values of the variable that running tests have replaced.
-	Replaced List
-)
+// TestServers has the endpoints of the servers of running tests.
+var TestServers List
 
 // Endpoints returns the endpoints in the variable. The options check each call and each new stream.
-func Endpoints(warn func(message string)) ([]string, []grpc.DialOption) {
-	g := guard{value: os.Getenv(Variable), warn: warn}
+func Endpoints() ([]string, []grpc.DialOption) {
+	g := guard{value: os.Getenv(Variable)}
 	options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(g.call), grpc.WithChainStreamInterceptor(g.stream)}
 	return strings.Fields(strings.ReplaceAll(g.value, ",", " ")), options
 }
@@ -62,17 +58,11 @@ func (l *List) all() []string {
 type guard struct {
 	// value is what the client has read from the variable.
 	value string
-	warn  func(message string)
 }
 
 func (g guard) check() error {
-	switch servers := TestServers.all(); {
-	case slices.Contains(servers, g.value):
-	case slices.Contains(Replaced.all(), g.value):
-		return errReplaced
-	case len(servers) > 0:
-		// This may be intended: a parallel test can use another cluster.
-		g.warn("a test server runs, but this client uses another cluster from " + Variable + "; to prevent that, call Server.Setenv")
+	if servers := TestServers.all(); len(servers) > 0 && !slices.Contains(servers, g.value) {
+		return errRealCluster
 	}
 	return nil
 }

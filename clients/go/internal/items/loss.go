@@ -1,4 +1,4 @@
-// Finds data that encoding/json changes or drops without an error, so that the library can warn about it.
+// Finds data that encoding/json changes or drops without an error, so that the library can refuse it.
 
 package items
 
@@ -7,11 +7,10 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"strconv"
-	"sync"
 	"unicode/utf8"
 )
 
@@ -63,17 +62,11 @@ func encodesItself(value reflect.Value) bool {
 	return value.Type().Implements(reflect.TypeFor[json.Marshaler]()) || value.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
-// roundingTypes has the types of the targets that Unmarshal has warned about.
-var roundingTypes sync.Map
-
-// Unmarshal is like json.Unmarshal, but warns once for each type of target that rounds an integer. It uses the default logger, because its
-// callers are plain values without a client.
+// Unmarshal is like json.Unmarshal, but fails if the target has rounded an integer.
 func Unmarshal(text []byte, target any) error {
 	err := json.Unmarshal(text, target)
 	if err == nil && hasRounded(text, target) {
-		if _, isRepeat := roundingTypes.LoadOrStore(reflect.TypeOf(target), true); !isRepeat {
-			slog.Warn("tenure: a large integer was rounded to a float64; use int64 or json.Number", "target", fmt.Sprintf("%T", target))
-		}
+		return errors.New("a float64 would round a large integer; use int64 or json.Number")
 	}
 	return err
 }
@@ -83,7 +76,7 @@ func hasRounded(text []byte, target any) bool {
 	if len(stored) == 0 {
 		return false
 	}
-	// A target that cannot be encoded gets no warning.
+	// A target that cannot be encoded cannot be checked.
 	encoded, _ := Encode(target)
 	decoded := longIntegers(encoded)
 	for integer := range stored {

@@ -1,32 +1,23 @@
-// Tests of the warning about rounded integers.
+// Tests of the error for rounded integers.
 
 package items
 
-import (
-	"log"
-	"strings"
-	"testing"
-)
+import "testing"
 
-func TestARoundedIntegerIsLoggedOnce(t *testing.T) {
-	var logged strings.Builder
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged)
-	roundingTypes.Clear()
+func TestARoundedIntegerIsAnError(t *testing.T) {
 	for _, step := range []struct {
 		text      string
 		target    any
-		lineCount int
+		isRounded bool
 	}{
-		{`[9007199254740992, "9007199254740995", 0.12345678901234567891]`, new(any), 0},
-		{`{"id": 9007199254740993}`, new(struct{ ID int64 }), 0},
-		{`{"id": 9007199254740993}`, new(struct{}), 0},
-		{`{"id": 9007199254740993}`, new(map[string]any), 1},
-		{`{"id": 9007199254740993}`, new(map[string]any), 1},
-		{`-1234567890123456789`, new(any), 2},
+		{`[9007199254740992, "9007199254740995", 0.12345678901234567891]`, new(any), false},
+		{`{"id": 9007199254740993}`, new(struct{ ID int64 }), false},
+		{`{"id": 9007199254740993}`, new(struct{}), false},
+		{`{"id": 9007199254740993}`, new(map[string]any), true},
+		{`-1234567890123456789`, new(any), true},
 	} {
-		if err := Unmarshal([]byte(step.text), step.target); err != nil || strings.Count(logged.String(), "\n") != step.lineCount {
-			t.Fatalf("%s into %T: %v; log: %s", step.text, step.target, err, &logged)
+		if err := Unmarshal([]byte(step.text), step.target); (err != nil) != step.isRounded {
+			t.Fatalf("%s into %T: %v", step.text, step.target, err)
 		}
 	}
 }

@@ -54,7 +54,7 @@ type serverStream struct {
 func simulate(t *testing.T, test func(*endpoint)) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &endpoint{T: t, onProbe: func(context.Context) error { return nil }}
-		e.allow = Allow{IsRepeatable: true, OnPart: func() {}, Multiplexer: &Multiplexer{
+		e.allow = Allow{OnPart: func() {}, Multiplexer: &Multiplexer{
 			Accepts:   func(*grpc.ClientConn) bool { return true },
 			RetiresOn: func(err error) bool { return status.Code(err) == codes.Unauthenticated },
 		}}

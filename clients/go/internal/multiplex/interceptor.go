@@ -22,6 +22,9 @@ import (
 // WaitMax is the server's limit for [Allow.WaitFor].
 const WaitMax = time.Second
 
+// DirectHeaderListBytes is the HTTP/2 setting by which the server recognizes a connection without a gRPC proxy. Others get no stream.
+const DirectHeaderListBytes = 65_521
+
 // keyCountMax is the highest limit of a range that is multiplexed.
 const keyCountMax = 100
 
@@ -32,12 +35,10 @@ var methods = map[string]bool{
 	"/tenure.v1.Leases/Revoke": true, "/tenure.v1.Leases/List": true,
 }
 
-// Allow is the option of a call that may use a stream.
+// Allow is the option of a call that may use a stream. It must be safe to repeat.
 type Allow struct {
 	grpc.EmptyCallOption
 	Multiplexer *Multiplexer
-	// IsRepeatable says that the caller sends the request again if it gets no response.
-	IsRepeatable bool
 	// WaitFor may be nil. An ordinary call ignores it.
 	WaitFor *tenurepb.CallWait
 	// OnPart reports that a large response has grown. It runs in the goroutine of the call.

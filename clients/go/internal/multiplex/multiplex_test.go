@@ -131,57 +131,14 @@ func TestEachCallGetsItsOwnResult(t *testing.T) {
 	})
 }
 
-func TestABusyStreamGetsASuccessorInTime(t *testing.T) {
-	for keyBytes, pause := range map[int]time.Duration{1: 100 * time.Millisecond, 4000: 0} {
-		simulate(t, func(e *endpoint) {
-			e.makeBusy()
-			counts := map[outcome]int{}
-			for range 250 {
-				counts[e.send(e.Context(), &pb.RangeRequest{Key: make([]byte, keyBytes)})]++
-				advance(pause)
-			}
-			// The call that opens a successor can still be unsent when that is ready.
-			equal(e, counts[ordinary] <= 2 && counts[ordinary]+counts[multiplexed] == 250, true)
-			equal(e, len(e.opened()), 3)
-			equal(e, e.opened()[1].isHalfClosed.Load(), true)
-		})
-	}
-}
-
-func TestAStreamWithoutASuccessorKeepsItsLimits(t *testing.T) {
-	for keyBytes, pause := range map[int]time.Duration{1: time.Second, 4000: 0} {
-		simulate(t, func(e *endpoint) {
-			s, began := e.makeBusy(), time.Now()
-			e.allow.Multiplexer.Accepts = func(*grpc.ClientConn) bool { return false }
-			for e.send(e.Context(), &pb.RangeRequest{Key: make([]byte, keyBytes)}) == multiplexed {
-				equal(e, time.Since(began) < 10*time.Second && s.byteCount.Load() < 512<<10, true)
-				advance(pause)
-			}
-			advance(0)
-			equal(e, s.isHalfClosed.Load(), true)
-		})
-	}
-}
-
-func TestUnrepeatableWritesUseOnlyYoungStreams(t *testing.T) {
+func TestABusyEndpointKeepsItsStream(t *testing.T) {
 	simulate(t, func(e *endpoint) {
 		e.makeBusy()
-		for range 2 {
-			advance(time.Second)
-			equal(e, e.get(), multiplexed)
+		for range 250 {
+			equal(e, e.send(e.Context(), &pb.RangeRequest{Key: make([]byte, 4000)}), multiplexed)
+			advance(100 * time.Millisecond)
 		}
-		e.allow.IsRepeatable = false
-		equal(e, e.get(), ordinary)
-		// Each second has a successor.
-		for range 5 {
-			count := len(e.opened())
-			for range busyCallCount + 1 {
-				e.get()
-			}
-			equal(e, len(e.opened()), count+1)
-			equal(e, e.get(), multiplexed)
-			advance(time.Second)
-		}
+		equal(e, len(e.opened()), 1)
 	})
 }
 
@@ -234,19 +191,6 @@ func TestOnlySomeErrorsRetireAStream(t *testing.T) {
 			s.answer(&tenurepb.CallResult{Id: 1, Code: uint32(code)})
 			equal(e, <-call, failed(code))
 			equal(e, e.get(), next)
-		})
-	}
-}
-
-func TestAProxyGetsOnlyRepeatableCallsOnTheStream(t *testing.T) {
-	for _, name := range []string{"server", "via"} {
-		simulate(t, func(e *endpoint) {
-			e.header = metadata.Pairs(name, "proxy")
-			e.allow.IsRepeatable = false
-			e.makeBusy()
-			equal(e, e.get(), ordinary)
-			e.allow.IsRepeatable = true
-			equal(e, e.get(), multiplexed)
 		})
 	}
 }

@@ -48,9 +48,6 @@ func (m *Multiplexer) streamOn(conn *grpc.ClientConn) *stream {
 	if m.current == nil || m.current.conn != conn {
 		return nil
 	}
-	if m.current.currentPhase() == expiring {
-		m.openIfBusy(conn)
-	}
 	return m.current
 }
 
@@ -58,7 +55,7 @@ func (m *Multiplexer) streamOn(conn *grpc.ClientConn) *stream {
 func (m *Multiplexer) noteOrdinaryCall(conn *grpc.ClientConn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.current == nil || m.current.conn != conn || m.current.currentPhase() == retired {
+	if m.current == nil || m.current.conn != conn || m.current.hasRetired() {
 		m.openIfBusy(conn)
 	}
 }

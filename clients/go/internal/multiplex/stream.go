@@ -1,4 +1,4 @@
-// One stream of Calls.Multiplex. It sends calls, gives them their results, and retires when it is old, idle or stalled.
+// One stream of Calls.Multiplex. It sends calls, gives them their results, and retires when it is idle or stalled.
 
 package multiplex
 
@@ -26,27 +26,12 @@ const (
 	// callOverheadBytes covers the ID, the framing and the cancellation of a call.
 	callOverheadBytes = 32
 
-	// Proxies limit the bytes of a stream, and wait for its end when they drain a connection.
-	streamBytesMax, ageMax, idleMax = 512 << 10, 10 * time.Second, 2 * time.Second
-	// A busy stream gets a successor after successorBytes or successorAge.
-	successorBytes, successorAge = 384 << 10, 9 * time.Second
-	// The ages for writes that are not safe to repeat. HAProxy and Traefik add no header, but may cut a stream a few seconds after a reload.
-	unrepeatableAgeMax, unrepeatableSuccessorAge = 2 * time.Second, time.Second
-	// stallMax is how long a call may get no data. Behind a proxy, other calls may then reach a better member without this stream.
+	idleMax = 2 * time.Second
+	// stallMax is how long a call may get no data. Other calls may then reach a better member without this stream.
 	stallMax = time.Second
 	// checkInterval is the precision of these times.
 	checkInterval = 250 * time.Millisecond
 	probeTimeout  = 3 * time.Second
-)
-
-type phase int
-
-const (
-	fresh phase = iota
-	// An expiring stream still takes calls, but needs a successor.
-	expiring
-	// A retired stream only finishes the calls that it has sent.
-	retired
 )
 
 // declined is the result of a call that the server has certainly not started.
@@ -60,22 +45,20 @@ type stream struct {
 	abort     context.CancelFunc
 	header    metadata.MD
 	peer      *peer.Peer
-	isProxied bool
 	capacity  int
-	openedAt  time.Time
 	// wake tells the writer that there is something to send.
 	wake chan struct{}
 	// sendMu is locked from taking a message until it is sent, so that the IDs stay in order.
 	sendMu sync.Mutex
 
-	mu    sync.Mutex
-	phase phase
+	mu sync.Mutex
+	// A retired stream only finishes the calls that it has sent.
+	isRetired bool
 	// pending has the calls without a result, even if their callers have left. The capacity limits it, and so unsent and cancelled.
 	pending   map[uint64]*pendingCall
 	unsent    []*pendingCall
 	cancelled []uint64
 	lastID    uint64
-	byteCount int
 	// waiterCount counts the pending calls with WaitFor.
 	waiterCount int
 	// usedAt is when the last call was added.
@@ -98,7 +81,7 @@ type pendingCall struct {
 
 // openStream returns nil unless the endpoint says in time that it is ready.
 func openStream(conn *grpc.ClientConn, retiresOn func(error) bool) *stream {
-	s := &stream{conn: conn, retiresOn: retiresOn, openedAt: time.Now(), wake: make(chan struct{}, 1), pending: map[uint64]*pendingCall{}}
+	s := &stream{conn: conn, retiresOn: retiresOn, wake: make(chan struct{}, 1), pending: map[uint64]*pendingCall{}}
 	s.ctx, s.abort = context.WithCancel(context.WithValue(context.Background(), streamKey{}, true))
 	timeout := time.AfterFunc(probeTimeout, s.abort)
 	if isReady := s.probe(); !timeout.Stop() || !isReady {
@@ -132,7 +115,6 @@ func (s *stream) probe() (isReady bool) {
 	s.transport = transport
 	s.capacity = int(min(first.GetReady().GetMaxCalls(), callCountMax))
 	s.header, err = transport.Header()
-	s.isProxied = s.header["server"] != nil || s.header["via"] != nil
 	// Without the peer, callers would conclude that their writes were never sent.
 	s.peer, _ = peer.FromContext(transport.Context())
 	return err == nil && s.capacity > 0 && s.peer != nil
@@ -140,10 +122,6 @@ func (s *stream) probe() (isReady bool) {
 
 // run returns the result of a call, with its whole response.
 func (s *stream) run(ctx context.Context, c *call) *tenurepb.CallResult {
-	// A proxy may cut the stream by its own rules, which would leave the outcome unknown.
-	if s.isProxied && !c.IsRepeatable {
-		return declined
-	}
 	var err error
 	// newCall has computed the size.
 	if c.wire.Request, err = (proto.MarshalOptions{UseCachedSize: true}).Marshal(c.request); err != nil {
@@ -169,20 +147,11 @@ func (s *stream) add(c *call) (p *pendingCall, isAlone bool) {
 	defer s.mu.Unlock()
 	now := time.Now()
 	// After a pause of the process, callers can run before supervise does.
-	if s.byteCount+c.byteCount >= streamBytesMax || s.hasExpired(now) {
+	if s.hasExpired(now) {
 		s.retire()
 	}
 	if !s.hasRoom(c.WaitFor != nil) {
 		return nil, false
-	}
-	if age := now.Sub(s.openedAt); !c.IsRepeatable && age >= unrepeatableSuccessorAge {
-		s.phase = expiring
-		if age >= unrepeatableAgeMax {
-			return nil, false
-		}
-	}
-	if s.byteCount += c.byteCount; s.byteCount >= successorBytes {
-		s.phase = expiring
 	}
 	s.lastID++
 	s.usedAt = now
@@ -199,7 +168,7 @@ func (s *stream) add(c *call) (p *pendingCall, isAlone bool) {
 
 // hasRoom needs the mutex.
 func (s *stream) hasRoom(isWaiter bool) bool {
-	return s.phase != retired && len(s.pending) < s.capacity && (!isWaiter || s.waiterCount < s.capacity/2)
+	return !s.isRetired && len(s.pending) < s.capacity && (!isWaiter || s.waiterCount < s.capacity/2)
 }
 
 func (s *stream) canWait() bool {
@@ -208,10 +177,10 @@ func (s *stream) canWait() bool {
 	return s.hasRoom(true)
 }
 
-func (s *stream) currentPhase() phase {
+func (s *stream) hasRetired() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.phase
+	return s.isRetired
 }
 
 func (s *stream) await(ctx context.Context, p *pendingCall) *tenurepb.CallResult {
@@ -266,7 +235,7 @@ func (s *stream) complete(p *pendingCall, result *tenurepb.CallResult) {
 
 // write sends what callers do not send themselves, and half-closes the stream when it is retired.
 func (s *stream) write() {
-	for s.currentPhase() != retired {
+	for !s.hasRetired() {
 		<-s.wake
 		s.sendMu.Lock()
 		for s.sendNext() {
@@ -292,7 +261,7 @@ func (s *stream) takeMessage() *tenurepb.MultiplexRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// A message after the half-close would break the stream.
-	if len(s.unsent)+len(s.cancelled) == 0 || s.phase == retired {
+	if len(s.unsent)+len(s.cancelled) == 0 || s.isRetired {
 		return nil
 	}
 	message, byteCount := &tenurepb.MultiplexRequest{Cancel: s.cancelled}, 0
@@ -363,7 +332,7 @@ func (s *stream) judge(p *pendingCall) {
 func (s *stream) end(err error) (isBroken bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isBroken = s.phase != retired || s.hasCallers()
+	isBroken = !s.isRetired || s.hasCallers()
 	s.retire()
 	for _, p := range s.pending {
 		p.parts = nil
@@ -388,21 +357,19 @@ func (s *stream) checkTimes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.phase == retired:
+	case s.isRetired:
 		// The server normally ends the stream first. This also cancels the calls that were abandoned after the half-close.
 		if !s.hasCallers() && (len(s.pending) > 0 || time.Since(s.usedAt) >= idleMax+stallMax) {
 			s.abort()
 		}
 	case s.hasExpired(time.Now()), s.isStalled():
 		s.retire()
-	case time.Since(s.openedAt) >= successorAge:
-		s.phase = expiring
 	}
 }
 
 // hasExpired needs the mutex.
 func (s *stream) hasExpired(now time.Time) bool {
-	return now.Sub(s.openedAt) >= ageMax || now.Sub(s.usedAt) >= idleMax
+	return now.Sub(s.usedAt) >= idleMax
 }
 
 // isStalled needs the mutex.
@@ -425,7 +392,7 @@ func (s *stream) hasCallers() bool {
 	return false
 }
 
-// replace retires a stream that has a successor.
+// replace retires a stream that has a successor on another connection.
 func (s *stream) replace() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -434,7 +401,7 @@ func (s *stream) replace() {
 
 // retire needs the mutex.
 func (s *stream) retire() {
-	s.phase = retired
+	s.isRetired = true
 	for _, p := range s.unsent {
 		s.complete(p, declined)
 	}
