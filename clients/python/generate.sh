@@ -17,6 +17,7 @@ cp "$protos/tenure/v1/leases.proto" "$work"
 	echo 'syntax = "proto3"; package etcdserverpb;'
 	sed -E '/^(syntax|package|import|option) /d; s/mvccpb\.//' "$protos"/etcd/{header,mvccpb,kv,watch}.proto
 	sed -n '/^message Authenticate/,/^}/p' "$protos/etcd/auth.proto"
+	sed -n '/^message UpgradeStatusResponse/,/^}/p' "$protos/tenure/v1/upgrades.proto"
 } >"$work/etcd.proto"
 
 for name in etcd leases; do

@@ -42,5 +42,5 @@ async def logout(request):
 if __name__ == "__main__":
     views = ready, login, count, user, logout
     app = Starlette(routes=[Route(f"/{view.__name__}", view, methods=["GET", "POST"]) for view in views])
-    app.add_middleware(SessionMiddleware, client=tenure.aio.Client(), namespace="shop")
+    app.add_middleware(SessionMiddleware, client=tenure.aio.Client(), namespace="shop", user_in="user")
     serve(app, worker_class="asgi")

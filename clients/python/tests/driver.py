@@ -122,16 +122,16 @@ class Recipes:
         reader = self.configs[set]
         return {"age_ms": int(reader.age * 1000), "current": not reader.problem, "items": reader.latest().to_dict()}
 
-    def web_create(self, user: str, namespace: str | None = None, idle_ms: int = 1_800_000) -> Reply:
+    def web_create(self, user: str, namespace: str = "drivers", idle_ms: int = 1_800_000) -> Reply:
         return {"token": self.web(namespace).create(user, {"count": 0}, idle=idle_ms / 1000)[0]}
 
-    def web_get(self, token: str, namespace: str | None = None) -> Reply:
+    def web_get(self, token: str, namespace: str = "drivers") -> Reply:
         if not (session := self.web(namespace).get(token)):
             return {"user": None, "count": None}
         self.web(namespace).touch(session)
         return {"user": session.user, "count": session.data["count"]}
 
-    def web_increment(self, token: str, namespace: str | None = None, times: int = 1) -> Reply:
+    def web_increment(self, token: str, namespace: str = "drivers", times: int = 1) -> Reply:
         def increment(content: Content) -> None:
             content.data["count"] += 1
 
@@ -139,15 +139,15 @@ class Recipes:
         session = existing(web.get(token))
         return {"count": max(concurrently(times, lambda: existing(web.change(session, increment)).data["count"]))}
 
-    def web_rotate(self, token: str, namespace: str | None = None) -> Reply:
+    def web_rotate(self, token: str, namespace: str = "drivers") -> Reply:
         web = self.web(namespace)
         return {"token": existing(web.rotate(existing(web.get(token))))[0]}
 
-    def web_end(self, token: str, namespace: str | None = None) -> None:
+    def web_end(self, token: str, namespace: str = "drivers") -> None:
         if session := self.web(namespace).get(token):
             self.web(namespace).end(session)
 
-    def web_end_user(self, user: str, namespace: str | None = None) -> None:
+    def web_end_user(self, user: str, namespace: str = "drivers") -> None:
         self.web(namespace).end_all(user)
 
     def resize(self, name: str, permits: int) -> None:

@@ -29,7 +29,7 @@ class Browser:
             await websocket.accept()
             await websocket.send_json(websocket.session)
 
-        middleware = Middleware(SessionMiddleware, client=client, **options)
+        middleware = Middleware(SessionMiddleware, client=client, **{"namespace": "shop", "user_in": "user"} | options)
         self.app = Starlette(routes=[Route("/", page), WebSocketRoute("/", socket)], middleware=[middleware])
         self.token = ""
 
@@ -57,7 +57,7 @@ class Browser:
 
 
 def test_a_visit_with_a_login_and_a_logout(client):
-    browser, sessions = Browser(client, idle=600), WebSessions(client)
+    browser, sessions = Browser(client, idle=600), WebSessions(client, namespace="shop")
     assert browser.data() == {} and "set-cookie" not in browser.headers and client.get_prefix("") == []
 
     browser.data(lambda session: session.update(cart=["tea"]))
@@ -94,7 +94,9 @@ def test_concurrent_requests_keep_their_changes_but_not_an_ended_session(client)
     browser.data(lambda session: session.update(user="alice", a=0, b=0, c=0))
     browser.data(lambda outer: (outer.update(a=1), browser.data(lambda inner: (inner.update(b=1), inner.pop("c")))))
     assert browser.data() == {"user": "alice", "a": 1, "b": 1}
-    start, _ = browser.send(lambda session: session.update(ended=WebSessions(client).end_all("alice")))
+    start, _ = browser.send(
+        lambda session: session.update(ended=WebSessions(client, namespace="shop").end_all("alice"))
+    )
     assert start["status"] == 409 and client.get_prefix("") == []
 
 
@@ -132,7 +134,7 @@ def test_bad_cookies(options):
     ("user", "name"), [({"sub": "a", "id": 1}, "a"), ({"id": 7}, "7"), ({"name": "a"}, ""), (["a"], ""), (True, "")]
 )
 def test_each_kind_of_user_gets_a_new_token(client, user, name):
-    browser, sessions = Browser(client), WebSessions(client)
+    browser, sessions = Browser(client), WebSessions(client, namespace="shop")
     browser.data(lambda session: session.update(cart="tea"))
     planted = browser.token
     browser.data(lambda session: session.update(user=user))
@@ -151,7 +153,7 @@ def test_the_data_of_a_user_ends_with_the_user(client, user):
 
 
 def test_a_login_restarts_the_lifetime_and_keeps_concurrent_changes(client):
-    browser, sessions = Browser(client, lifetime=3600), WebSessions(client)
+    browser, sessions = Browser(client, lifetime=3600), WebSessions(client, namespace="shop")
     browser.token, old = sessions.create(lifetime=600)
     browser.data(lambda session: (session.update(user={"id": 1}), sessions.merge(old, {"cart": "tea"})))
     new, token = sessions.get(browser.token), browser.token
@@ -166,7 +168,7 @@ def test_a_login_restarts_the_lifetime_and_keeps_concurrent_changes(client):
 
 @pytest.mark.parametrize("user", [{"id": 1}, {"name": "alice"}])
 def test_new_details_of_a_user_do_not_bring_back_an_ended_session(client, user):
-    browser, sessions = Browser(client), WebSessions(client)
+    browser, sessions = Browser(client), WebSessions(client, namespace="shop")
     browser.data(lambda session: session.update(user=user))
     start, _ = browser.send(lambda session: session["user"].update(ended=sessions.end(sessions.get(browser.token))))
     assert start["status"] == 409 and client.get_prefix("") == []
@@ -174,7 +176,7 @@ def test_new_details_of_a_user_do_not_bring_back_an_ended_session(client, user):
 
 @pytest.mark.parametrize("data", [{}, {"user": "bob"}])
 def test_a_user_that_another_program_has_signed_in(client, data):
-    browser, sessions = Browser(client), WebSessions(client)
+    browser, sessions = Browser(client), WebSessions(client, namespace="shop")
     browser.token, _ = sessions.create("alice", data, idle=77)
     assert browser.data(lambda session: session.update(a=1)) == {"user": "alice", "a": 1}
     (stored,) = sessions.of_user("alice")
@@ -194,20 +196,22 @@ def test_dicts_keep_their_order(client):
 def test_each_response_varies_with_the_cookie(client):
     browser = Browser(client)
     assert browser.data() == {} and browser.headers["vary"] == "Cookie"
-    browser.app = SessionMiddleware(JSONResponse({}, headers={"Vary": "Accept"}), client)
+    browser.app = SessionMiddleware(
+        JSONResponse({}, headers={"Vary": "Accept"}), client, namespace="shop", user_in=None
+    )
     assert browser.data() == {} and browser.headers["vary"] == "Accept, Cookie"
 
 
 def test_the_first_cookie_with_a_session_counts(client):
-    browser, (token, _) = Browser(client), WebSessions(client).create("alice", {"a": 1})
+    browser, (token, _) = Browser(client), WebSessions(client, namespace="shop").create("alice", {"a": 1})
     browser.token = f"{'A' * 22}; session={token}"
     assert browser.data()["a"] == 1
 
 
-def test_applications_with_namespaces_do_not_share_logins(client, caplog):
+def test_applications_with_namespaces_do_not_share_logins(client):
     shop = Browser(client, namespace="shop")
     shop.data(lambda session: session.update(user="admin"))
-    for other in Browser(client, namespace="wiki"), Browser(client):
+    for other in Browser(client, namespace="wiki"), Browser(client, namespace="blog", user_in=None):
         other.token = shop.token
         assert other.data() == {}
-    assert shop.data() == {"user": "admin"} and caplog.text.count("no namespace") == 1
+    assert shop.data() == {"user": "admin"}

@@ -260,13 +260,24 @@ def test_an_upgrade_succeeds_alone_and_fails_beside_others(client):
     with session.lock("a", shared=True) as shared:
         write()
         with session.lock("a") as exclusive:
-            assert exclusive.token > shared.token
+            assert exclusive.token == shared.token
         for take in shared.reenter, lambda: session.lock("a", shared=True):
             other = take()
             with pytest.raises(tenure.LockTimeout, match="cannot upgrade"):
                 write()
             other.release()
         assert len(client.get_prefix("a/")) == 1
+
+
+def test_an_upgrade_stays_ahead_of_a_waiting_writer(client):
+    with ThreadPoolExecutor(1) as pool:
+        with client.lock("a", ttl=600, shared=True):
+            waiting = pool.submit(client.locked("a", ttl=600)(int))
+            queue_has(client, 2)
+            with client.lock("a", ttl=600) as writer:
+                writer.put("k", "v")
+            assert client.leader("a").value == b"\0shared" and not waiting.done()
+        assert waiting.result() == 0
 
 
 def test_a_thread_that_has_left_a_generator_does_not_own_its_lock(client):

@@ -19,7 +19,7 @@ DEPLOYED = PACKAGE / "tests/deployed"
 # The program `uwsgi` with Python 3.11 or later, such as that of conda-forge. Its makers publish no wheel.
 UWSGI = os.environ.get("TENURE_UWSGI")
 UWSGI_COMMAND = [UWSGI, "--die-on-term", "--need-app"]
-FORK_WARNING = "new uWSGI processes can hang"
+FORK_ERROR = "new uWSGI processes can hang"
 
 
 @pytest.fixture
@@ -83,7 +83,7 @@ def test_uwsgi(client, start, flags):
     bind = f"--http-socket=127.0.0.1:{(port := free_port())}"
     process = start(*UWSGI_COMMAND, "--master", "--module=shop", bind, flags, PARENT_TTL="6")
     check_web_server(client, process, port)
-    assert FORK_WARNING not in process.stderr.read_text()
+    assert FORK_ERROR not in process.stderr.read_text()
     # The master's own thread keeps renewing. But uWSGI runs no exit handlers there, so its lock must expire.
     remaining = [math.inf]
 
@@ -113,12 +113,12 @@ def test_uwsgi_forks_workers_while_the_client_is_busy(client, start, flags):
         os.kill(int(client.get_prefix("workers/")[0].key.removeprefix(b"workers/")), signal.SIGKILL)
         process.wait_for("a new worker", lambda: len(client.get_prefix("workers/")) == 13)
     client.put("enough", "")
-    assert FORK_WARNING not in process.stderr.read_text()
+    assert FORK_ERROR not in process.stderr.read_text()
 
 
 @pytest.mark.skipif(not UWSGI, reason="TENURE_UWSGI is not set")
 @pytest.mark.parametrize(
-    ("flags", "warns"),
+    ("flags", "is_refused"),
     [
         ("--mules=1", True),
         ("--spooler={directory}", True),
@@ -130,12 +130,15 @@ def test_uwsgi_forks_workers_while_the_client_is_busy(client, start, flags):
         ("--threads=2", False),
     ],
 )
-def test_uwsgi_gets_a_warning_only_if_its_forks_can_hang(start, tmp_path, flags, warns):
+def test_uwsgi_is_refused_only_if_its_forks_can_hang(start, tmp_path, flags, is_refused):
     flags = flags.format(directory=tmp_path / "spool").split()
     process = start(*UWSGI_COMMAND, "--module=shop", f"--http-socket=127.0.0.1:{free_port()}", *flags)
-    for line in ("WSGI app 0", "spawned uWSGI worker 1"):
-        process.wait_for(line, lambda line=line: line in process.stderr.read_text())
-    assert (FORK_WARNING in process.stderr.read_text()) == warns
+    log = process.stderr.read_text
+    if is_refused:
+        until(lambda: FORK_ERROR in log())
+    else:
+        process.wait_for("a worker", lambda: "WSGI app 0" in log() and "spawned uWSGI worker 1" in log())
+        assert FORK_ERROR not in log()
 
 
 # The pool with gevent has only the hard limit, which raises an exception in the task.

@@ -46,6 +46,7 @@ def project():
         ],
         DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
         SESSION_ENGINE="tenure.django",
+        TENURE_SESSION_NAMESPACE="project",
         LOGGING_CONFIG=None,
     )
     django.setup()
@@ -72,7 +73,7 @@ def test_login_and_logout(client, server):
     browser.get("/login")
     assert browser.get("/").content == b"alice tea" and web_sessions().get(anonymous) is None
     (session,) = web_sessions().of_user("1")
-    assert session.idle == settings.SESSION_COOKIE_AGE and session.id in server.cli("session", "ls", "1").stdout
+    assert session.idle == settings.SESSION_COOKIE_AGE and session.id in server.cli("session", "ls", "1", "--namespace=project").stdout
     call_command("clearsessions")
     assert browser.get("/").content == b"alice tea"
     browser.get("/logout")
@@ -222,21 +223,30 @@ print(sys.modules.keys() & {"django", "gevent", "pytest", "starlette"})
 def test_projects_with_namespaces_do_not_share_sessions():
     with override_settings(TENURE_SESSION_NAMESPACE="shop"):
         assert web_sessions().get(key := saved(a=1)).namespace == "shop"
-    for other in "wiki", None:
+    for other in "wiki", "project":
         with override_settings(TENURE_SESSION_NAMESPACE=other):
             assert not SessionStore().exists(key)
     with override_settings(TENURE_SESSION_NAMESPACE=""), pytest.raises(ImproperlyConfigured, match="NAMESPACE"):
         saved(a=1)
 
 
-def test_a_project_without_a_namespace_gets_one_warning_at_its_start():
+def test_a_project_without_a_namespace_does_not_start():
     code = """
-import logging, sys, django.conf
-logging.basicConfig(stream=sys.stdout)
+import django.conf, django.core.exceptions
 django.conf.settings.configure()
-import tenure.django
-print("started")
-tenure.django.web_sessions()
+try:
+    import tenure.django
+except django.core.exceptions.ImproperlyConfigured as error:
+    print(error)
 """
-    warning, _ = python(code).splitlines()
-    assert "no namespace" in warning and "TENURE_SESSION_NAMESPACE" in warning
+    assert "set TENURE_SESSION_NAMESPACE" in python(code)
+
+
+def test_a_save_applies_a_changed_cookie_age():
+    key = saved(a=1)
+    for age in 100, 10_000:
+        with override_settings(SESSION_COOKIE_AGE=age):
+            session = SessionStore(key)
+            session["a"] += 1
+            session.save()
+        assert web_sessions().get(key).idle == age

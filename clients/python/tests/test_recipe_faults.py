@@ -34,7 +34,7 @@ def test_a_limited_user_with_tls(tmp_path):
             assert "shop extends secrets, which this user may not read" in str(until(lambda: shop.problem))
             assert shop.latest()["a"] == 1
 
-            sessions = WebSessions(client)
+            sessions = WebSessions(client, namespace="shop")
             _, session = sessions.create("alice", lifetime=600)
             assert sessions.rotate(sessions.change(session, lambda content: setattr(content, "idle", 60)))
             assert sessions.end_all("alice") == 1
@@ -44,7 +44,7 @@ def test_a_full_store_allows_logouts_and_lists_no_failing_instance_as_healthy(tm
     with Cluster(tmp_path, flags=["--quota-backend-bytes=1000000"]) as cluster, cluster.client() as client:
         client.put("/config/shop", '{"a": 1}')
         web, registration = services.follow(client, "web"), services.register(client, "web", "db", ttl=TIMEOUT)
-        token, session = WebSessions(client).create("alice")
+        token, session = WebSessions(client, namespace="shop").create("alice")
         until(web.healthy)
         with pytest.raises(tenure.StoreFull):
             for number in range(4):
@@ -52,7 +52,7 @@ def test_a_full_store_allows_logouts_and_lists_no_failing_instance_as_healthy(tm
         registration.report(services.Level.CRITICAL)
         until(lambda: not web.healthy() and isinstance(registration.error, tenure.StoreFull))
         assert config.read(client, "shop")["a"] == 1
-        sessions = WebSessions(client)
+        sessions = WebSessions(client, namespace="shop")
         sessions.touch(sessions.get(token))
         assert sessions.end(session) and not sessions.get(token)
 

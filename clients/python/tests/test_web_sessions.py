@@ -16,7 +16,7 @@ from tenure.web_sessions import AsyncWebSessions, DamagedSession, WebSessions
 
 @pytest.fixture
 def sessions(client):
-    return WebSessions(client)
+    return WebSessions(client, namespace="shop")
 
 
 def lease_of(client, session):
@@ -77,7 +77,7 @@ def test_a_session_that_ends_during_a_change_stays_ended(client, sessions):
 
 def test_another_idle_timeout_keeps_the_lifetime_and_the_notes_of_rust(client, sessions):
     _, old = sessions.create("alice", idle=600, lifetime=3600)
-    key = f"/sessions/{old.id}"
+    key = f"/web-sessions/shop/sessions/{old.id}"
     client.put(key, json.dumps(json.loads(client.get(key).value) | {"tower": {"a": 1}}), lease=old.lease)
     longer = sessions.change(old, lambda content: setattr(content, "idle", 900))
     assert (longer.lease, lease_of(client, longer).ttl_ms) == (old.lease, 900_000)
@@ -97,7 +97,7 @@ def test_touches_keep_a_session_alive(sessions):
 def test_only_the_first_touch_of_an_unknown_session_is_sent_at_once(client, sessions, monkeypatch):
     renewals, renew = [], Core.renew_unheld
     monkeypatch.setattr(Core, "renew_unheld", lambda *arguments: renewals.append(arguments) or renew(*arguments))
-    _, session = WebSessions(client).create()
+    _, session = WebSessions(client, namespace="shop").create()
     for _ in range(100):
         sessions.touch(session)
     assert len(renewals) == 1
@@ -139,7 +139,7 @@ def test_rust_reads_the_deepest_data(sessions, server):
 
 def test_a_damaged_session_is_reported_and_can_be_ended(client, sessions):
     token, session = sessions.create()
-    client.put(f"/sessions/{session.id}", '{"user": 1}', lease=session.lease)
+    client.put(f"/web-sessions/shop/sessions/{session.id}", '{"user": 1}', lease=session.lease)
     with pytest.raises(DamagedSession, match="`user`"):
         sessions.get(token)
     with pytest.raises(tenure.InvalidArgument, match="call `get` first"):
@@ -150,7 +150,7 @@ def test_a_damaged_session_is_reported_and_can_be_ended(client, sessions):
 def test_asyncio(client, server):
     async def main():
         async with tenure.aio.Client(server.addresses, timeout=TIMEOUT) as client:
-            sessions = AsyncWebSessions(client)
+            sessions = AsyncWebSessions(client, namespace="shop")
             _, session = await sessions.create("alice")
             await sessions.touch(session)
             await asyncio.gather(
@@ -165,10 +165,9 @@ def test_asyncio(client, server):
     asyncio.run(main())
 
 
-def test_a_session_is_worthless_in_other_namespaces(client, wiretap, caplog):
-    stores = [WebSessions(client, namespace=name) for name in ("shop", "shop.2", None)]
-    assert caplog.text.count("no namespace") == 1
-    for own, root in zip(stores, ("/web-sessions/shop", "/web-sessions/shop.2", ""), strict=True):
+def test_a_session_is_worthless_in_other_namespaces(client, wiretap):
+    stores = [WebSessions(client, namespace=name) for name in ("shop", "shop.2")]
+    for own, root in zip(stores, ("/web-sessions/shop", "/web-sessions/shop.2"), strict=True):
         token, session = own.create("alice")
         for other in set(stores) - {own}:
             other.touch(session)
@@ -180,7 +179,7 @@ def test_a_session_is_worthless_in_other_namespaces(client, wiretap, caplog):
     assert not wiretap.calls("KeepAlive")
 
 
-@pytest.mark.parametrize("namespace", ["", "a/b", ".a", "é", "a\n", "a" * 65, 7])
+@pytest.mark.parametrize("namespace", ["", "a/b", ".a", "é", "a\n", "a" * 65, 7, None])
 def test_bad_namespaces(client, namespace):
     with pytest.raises(tenure.InvalidArgument, match="1 to 64 characters"):
         WebSessions(client, namespace=namespace)
@@ -222,12 +221,12 @@ def test_the_function_of_a_change_may_change_the_same_session(sessions, monkeypa
 
 def test_the_timeouts_of_queued_changes_do_not_add_up(tmp_path):
     async def main():
-        sessions = AsyncWebSessions(hasty)
+        sessions = AsyncWebSessions(hasty, namespace="shop")
         calls = asyncio.gather(*(sessions.merge(session, {"a": 1}) for _ in range(300)), return_exceptions=True)
         return await asyncio.wait_for(calls, TIMEOUT)
 
     with Cluster(tmp_path) as server, server.client() as client, server.client(0.5) as hasty:
-        _, session = WebSessions(client).create()
+        _, session = WebSessions(client, namespace="shop").create()
         server.pause()
         assert set(map(type, asyncio.run(main()))) == {tenure.Unavailable}
         server.resume()
@@ -241,20 +240,9 @@ def test_close_sends_pending_touches(client, server, wiretap):
     assert wire.KeepAliveRequest.FromString(wiretap.calls("KeepAlive")[0].messages[0]).ids == [session.lease]
 
 
-def test_data_that_json_changes_causes_one_warning(sessions, caplog):
-    for _ in range(2):
-        sessions.create(data={"by number": {7: "secret"}, "pair": (1, 2), "plain": [1.5, None]})
-    assert caplog.text.count("JSON changes") == 2 and "secret" not in caplog.text
-
-
-@pytest.mark.parametrize("setup", ["pass", "logging.basicConfig()"])
-def test_adapters_show_a_missing_namespace_once_with_any_logging(setup):
-    code = f"""
-import logging, sys, django.conf
-sys.stderr = sys.stdout
-{setup}
-django.conf.settings.configure()
-import tenure.asgi, tenure.django
-tenure.asgi.SessionMiddleware(print, tenure.Client())
-"""
-    assert python(code).count("no namespace") == 2
+def test_data_that_json_would_change_is_refused(sessions):
+    sessions.create(data={"plain": [1.5, None]})
+    for value in {7: "secret"}, (1, "secret"):
+        with pytest.raises(tenure.InvalidArgument, match="JSON would change the session's entry 'k'") as refusal:
+            sessions.create(data={"k": value})
+        assert "secret" not in str(refusal.value)

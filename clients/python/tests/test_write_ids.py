@@ -42,7 +42,7 @@ def increment(content):
 
 
 def test_web_sessions_change_once_and_late_duplicates_do_nothing(client, lossy):
-    sessions = WebSessions(client)
+    sessions = WebSessions(client, namespace="shop")
     _, session = sessions.create("alice", {"count": 0})
     assert sessions.change(session, increment).data == {"count": 1}
     token, _ = sessions.rotate(session)
@@ -52,7 +52,7 @@ def test_web_sessions_change_once_and_late_duplicates_do_nothing(client, lossy):
         client._runner.block(
             client._core.cluster.current.call(tapped.method, request, Empty, receipts=[(WRITE_ID, write_id)])
         )
-    assert not client.get_prefix("/sessions")
+    assert not client.get_prefix("/web-sessions/")
 
 
 def test_the_other_recipes_write_once(client, lossy):
@@ -69,7 +69,7 @@ def test_the_other_recipes_write_once(client, lossy):
 def test_asyncio_writes_once(client, server, lossy):
     async def scenario(aio):
         assert await aio.put("k", "v", ttl=600) == (await aio.get("k")).create_revision
-        sessions = AsyncWebSessions(aio)
+        sessions = AsyncWebSessions(aio, namespace="shop")
         _, session = await sessions.create("alice", {"count": 0})
         assert (await sessions.change(session, increment)).data == {"count": 1} and len(lossy) == 3
 

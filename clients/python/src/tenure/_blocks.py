@@ -87,7 +87,7 @@ class Blocks:
     def __init__(self, core: Core, entry: Entry) -> None:
         self._core = core
         self._latest = entry
-        self._again, self._timeout = entry.again, entry.claim.request.timeout
+        self._again, self._timeout = entry.again, entry.request.timeout
         # The first block gets the mutex by emptying this list. If it waited for the loop,
         # a cancellation could leave the lock held.
         self._first = [entry]
@@ -146,7 +146,7 @@ class Blocks:
                 raise
             return Block(entry, start)
         end = now() + self._timeout
-        async with timeout_at(self._latest.claim.request, end):
+        async with timeout_at(self._latest.request, end):
             await self._mutex.acquire()
         self._share_count = 1
         try:

@@ -7,6 +7,7 @@ import functools
 import logging
 import os
 import socket
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
@@ -95,7 +96,7 @@ class Core:
         self.runs = Runs(self.leases)
         # How many batches of touches still have to renew the lease of each web session.
         self.pending_touches = Counter[int]()
-        self.holder = f"{os.getpid()}@{socket.gethostname()}"
+        self.holder = f"{_program()[:30]}@{socket.gethostname()}"
         self._confirmations = RenewalStreams(self.cluster, "/tenure.v1.Caches/Confirm", wire.ConfirmResponse)
 
     def close(self) -> None:
@@ -126,11 +127,6 @@ class Core:
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
         response = await self._send(request)
-        return kv.result(response, response.header.revision)
-
-    async def write(self, request: etcd.TxnRequest) -> kv.TxnResult:
-        """The write of a recipe. It outlasts a failover, and is applied at most once."""
-        response = await self.cluster.write(request, with_id=True)
         return kv.result(response, response.header.revision)
 
     async def _send(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
@@ -245,3 +241,10 @@ class Core:
 def _check_has_ttl(lease: Lease) -> None:
     if not lease.granted_ttl:
         raise InvalidArgument(f"{lease.name} has no ttl. It ends with its parent.")
+
+
+def _program() -> str:
+    """The name of the script, or of the package that `python -m` runs."""
+    folder, name = os.path.split(next(iter(sys.argv), ""))
+    name = os.path.basename(folder) if name == "__main__.py" else name
+    return name.encode("ascii", "replace").decode() if name and not name.startswith("-") else "python"

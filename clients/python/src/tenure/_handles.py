@@ -96,8 +96,9 @@ class ClientBase:
     ) -> None:
         """Starts its thread and connects with the first call.
 
-        Without `endpoints`, or with None, the variable TENURE_ENDPOINTS applies if it is set. `timeout` is how many
-        seconds a call tries to reach the cluster. `close_timeout` is how long `close` waits for work that holds a lock.
+        Without `endpoints`, or with None, the variable TENURE_ENDPOINTS applies if it is set, with the TLS files in
+        TENURE_CACERT, TENURE_CERT and TENURE_CERT_KEY. `timeout` is how many seconds a call tries to reach the cluster.
+        `close_timeout` is how long `close` waits for work that holds a lock.
         """
         login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
         if login is None and (user, password) != (None, None):
@@ -149,7 +150,7 @@ class LockOptions(NamedTuple):
 
     def _prepare(self, core: Core, request: Request) -> Callable[[], Work[Entry]]:
         new_spec = core.grant_spec_factory(LeaseSpec(self.ttl, self.holder))
-        return functools.partial(core.locks.take_alone, new_spec, nesting.recognize(core, request))
+        return nesting.recognize(core, request, functools.partial(core.locks.take_alone, new_spec))
 
 
 class Held:
@@ -233,8 +234,8 @@ class SessionBase(Held):
         return self._own
 
     def _acquire(self, request: Request) -> Work[Entry]:
-        request = nesting.recognize(self._core, request, self._own)
-        return self._core.runs.hold(functools.partial(self._core.locks.take, self._own, request))
+        take = functools.partial(self._core.locks.take, self._own)
+        return self._core.runs.hold(nesting.recognize(self._core, request, take, self._own))
 
     def _check_can_start_block(self) -> None:
         self.check()

@@ -5,10 +5,9 @@ The thread alone does not identify the holder, because a pool can use it for oth
 in a block. So the frame of the `with` statement must also be on the caller's stack.
 """
 
-import dataclasses
 import math
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 
 from ._blocks import Block, stack
@@ -17,6 +16,7 @@ from ._leases.lease import Lease
 from ._locks.acquisition import Entry
 from ._locks.queue import Request
 from ._runtime.owner import Owner
+from ._runtime.runner import Work
 from .errors import LockTimeout
 
 # The `with` statements that have started in this context, each with the ID of its client's core.
@@ -34,46 +34,47 @@ def to_reenter(core: Core, request: Request) -> Entry | None:
     of_runs = (run.entry for run in core.runs.current() if run.owner.includes(caller))
     of_blocks = (block.entry for block in _blocks(core, request) if _encloses_caller(block))
     for entry in *of_runs, *of_blocks:
-        held = entry.claim.request
+        held = entry.request
         if held.name == request.name and (held.is_exclusive or held.value == request.value):
             return entry
     return None
 
 
-def recognize(core: Core, request: Request, session: Lease | None = None) -> Request:
-    """Marks the request if it is an upgrade. A try-lock is none, and neither is a call on another session.
-
-    Raises if the request is no upgrade, and would wait for the caller forever.
+def recognize(
+    core: Core, request: Request, take: Callable[[Request], Work[Entry]], session: Lease | None = None
+) -> Callable[[], Work[Entry]]:
+    """Returns how to get the lock: with `take`, or by an upgrade. A try-lock is no upgrade, and neither is a call on
+    another session. Raises if the request would wait for the caller forever.
     """
     blocks = list(_blocks(core, request))
     entries = {
         block.entry
         for block in blocks
-        if not block.entry.claim.request.is_exclusive
+        if not block.entry.request.is_exclusive
         and session in (None, block.entry.acquisition.session)
         and _encloses_caller(block)
     }
     if entries and request.is_exclusive and request.timeout:
-        # A claim that was re-entered elsewhere has another holder.
-        holders = entries | {run.entry for run in core.runs.current()}
-        own = (entry.claim for entry in entries if entry.acquisition.entries <= holders)
-        return dataclasses.replace(request, upgrades=frozenset((claim.key, claim.token) for claim in own))
+        of_runs = {run.entry for run in core.runs.current()}
+        holders = entries | {other for entry in entries for other in entry.acquisition.entries & of_runs}
+        # A later block of the same object may be in another thread.
+        return lambda: core.locks.upgrade(holders, request, lambda left: take(request.repeated(left)))
     if request.timeout == math.inf and any(_blocks_forever(block, request) for block in blocks):
         raise LockTimeout(
             f"{request.title} is held by the caller or by a generator that it reads, so this call would wait forever. "
             "Use `reenter` of the held lock, or finish the generator first."
         )
-    return request
+    return lambda: take(request)
 
 
 def _blocks_forever(block: Block, request: Request) -> bool:
-    conflicts = request.is_exclusive or block.entry.claim.request.is_exclusive
+    conflicts = request.is_exclusive or block.entry.request.is_exclusive
     return conflicts and not block.entry.claim.loss() and (_encloses_caller(block) or _is_read_by_caller(block))
 
 
 def _blocks(core: Core, request: Request) -> Iterator[Block]:
     for core_id, block in _held():
-        if core_id == id(core) and block.entry.claim.request.name == request.name:
+        if core_id == id(core) and block.entry.request.name == request.name:
             yield block
 
 

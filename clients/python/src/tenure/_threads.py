@@ -9,6 +9,7 @@ from typing import ParamSpec, Self, TypeVar
 from . import _arguments as arguments
 from . import _callbacks, _decorators, _nesting, _watch
 from . import _kv as kv
+from . import _termination as termination
 from ._arguments import Text
 from ._blocks import Block, CallSite
 from ._caches.fill import Mark
@@ -216,7 +217,7 @@ class Session(SessionBase, _Waits, _Closing):
         when it is idle. All callers get the lock in order, even if they share a session.
 
         Inside a `with` block that shares the lock, an exclusive call is an upgrade, unless its timeout is 0. It raises
-        `LockTimeout` at once if others hold the lock or wait for it.
+        `LockTimeout` at once if others hold the lock too.
         """
         request = Request.of(name, timeout, shared=shared, permits=permits, ephemeral=ephemeral)
         return _open(self._core, self._acquire(request), self._core.locks.release, Lock)
@@ -496,20 +497,23 @@ class Client(ClientBase, _Closing):
         `while not leadership.wait_lost(1)`. `close` ends that loop too, but guarded writes work while it waits.
 
         Returns if `work` returns while it still leads, or if the client is closed. Passes on all errors but its own loss.
+
+        In the main thread, a SIGTERM that the program does not handle closes the client before it ends the process.
         """
         _check_is_plain(work)
         core, request = self._core, Request.of(name, None, value=value)
         campaign = functools.partial(core.locks.campaign, core.grant_spec_factory(LeaseSpec(ttl, holder)), request)
-        while True:
-            leadership = None
-            try:
-                with _open(core, core.runs.start(campaign), core.locks.release, Leadership) as leadership:
-                    with leadership._running():
-                        work(leadership)
-                return
-            except (Closed, LeaseLost) as error:
-                if not leads_again(core, leadership, error):
+        with termination.closing_first(self._cores.close):
+            while True:
+                leadership = None
+                try:
+                    with _open(core, core.runs.start(campaign), core.locks.release, Leadership) as leadership:
+                        with leadership._running():
+                            work(leadership)
                     return
+                except (Closed, LeaseLost) as error:
+                    if not leads_again(core, leadership, error):
+                        return
 
     def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""

@@ -14,6 +14,7 @@ from typing import Any, Self, TypeVar
 from . import _arguments as arguments
 from . import _callbacks, _decorators, _nesting, _watch
 from . import _kv as kv
+from . import _termination as termination
 from ._arguments import Text
 from ._blocks import Block, CallSite
 from ._caches.mirror import Mirror
@@ -487,20 +488,23 @@ class Client(ClientBase, _Closing):
 
         `work` is cancelled once a third of the TTL is left. This returns if `work` returns while it still leads, or if
         the client is closed. It passes on all errors but its own loss.
+
+        In the main thread, a SIGTERM that the program does not handle closes the client before it ends the process.
         """
         arguments.function(work)
         core, request = self._core, Request.of(name, None, value=value)
         campaign = functools.partial(core.locks.campaign, core.grant_spec_factory(LeaseSpec(ttl, holder)), request)
-        while True:
-            leadership = None
-            try:
-                async with _take(core, lambda: core.runs.start(campaign), Leadership) as leadership:
-                    with leadership._running():
-                        await work(leadership)
-                return
-            except (Closed, LeaseLost) as error:
-                if not leads_again(core, leadership, error):
+        with termination.closing_first(self._cores.close):
+            while True:
+                leadership = None
+                try:
+                    async with _take(core, lambda: core.runs.start(campaign), Leadership) as leadership:
+                        with leadership._running():
+                            await work(leadership)
                     return
+                except (Closed, LeaseLost) as error:
+                    if not leads_again(core, leadership, error):
+                        return
 
     async def leader(self, name: Text) -> KeyValue | None:
         """The claim that leads an election or holds a lock."""

@@ -1,6 +1,6 @@
 """Session middleware for ASGI applications on asyncio, such as those of Starlette and FastAPI.
 
-Add it with `app.add_middleware(tenure.asgi.SessionMiddleware, client=client, namespace="shop")`, and use
+Add it with `app.add_middleware(tenure.asgi.SessionMiddleware, client=client, namespace="shop", user_in="user")`, and use
 `request.session` as a dict.
 """
 
@@ -119,6 +119,7 @@ class SessionMiddleware:
     namespace: the name of the application. Its tokens are worthless in other namespaces.
     user_in: the entry for the user. If it changes, the session gets a new token. The user's name is the string or the
         number in it, or the `sub` or `id` of a dict. It also shows a user that another program has signed in.
+        Pass None only if the application has no logins.
     idle: a session ends after this many seconds without a request.
     lifetime: a session ends after this many seconds even if it is in use. A login restarts it.
 
@@ -138,17 +139,19 @@ class SessionMiddleware:
         app: _Application,
         client: ClientBase,
         *,
-        namespace: str | None = None,
-        user_in: str = "user",
+        namespace: str,
+        user_in: str | None,
         idle: float = web.IDLE,
         lifetime: float | None = None,
         cookie: Cookie | None = None,
     ) -> None:
-        if not isinstance(user_in, str) or not isinstance(cookie, Cookie | None):
-            raise InvalidArgument("user_in must be a str, and cookie like tenure.asgi.Cookie(name='session')")
+        if not isinstance(user_in, str | None) or not isinstance(cookie, Cookie | None):
+            raise InvalidArgument("user_in must be a str or None, and cookie like tenure.asgi.Cookie(name='session')")
         self._app = app
         self._stores = Stores(client, namespace)
-        self._user_in = user_in
+        # No entry has this name, because it is not valid Unicode.
+        self._user_in = "\ud800" if user_in is None else user_in
+        self._has_users = user_in is not None
         self._idle = web.checked(Content(idle=idle)).idle
         self._lifetime_ms = lifetime_ms(lifetime)
         self._cookie = cookie or Cookie()
@@ -182,7 +185,7 @@ class SessionMiddleware:
 
     def _data(self, session: WebSession) -> dict[str, Any]:
         """The data as the application sees it. Other programs set the user without an entry."""
-        if session.user in ("", web.user_in(session.data, self._user_in)):
+        if not self._has_users or session.user in ("", web.user_in(session.data, self._user_in)):
             return session.data
         return {**session.data, self._user_in: session.user}
 

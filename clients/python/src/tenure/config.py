@@ -26,7 +26,10 @@ _File = str | os.PathLike[str] | None
 
 
 class Reader(Following[Config]):
-    """Has the latest version of a set. It keeps it while the cluster is unreachable, or the set is missing or damaged."""
+    """Has the latest version of a set. It keeps it while the cluster is unreachable, or the set is missing or damaged.
+
+    Its overrides still end on time.
+    """
 
 
 class AsyncReader(AsyncFollowing[Config]):
@@ -39,12 +42,9 @@ def read(client: Client, name: str) -> Config: ...
 def read(client: aio.Client, name: str) -> Work[Config]: ...
 def read(client: Client | aio.Client, name: str) -> Config | Work[Config]:
     """The current version of a set. Raises `SetNotFound`, or `ConfigError` if it is damaged."""
-    core, names = check_client(client)._core, [_check(name)]
-
-    async def work() -> Config:
-        return (await reader.read(core, names))[0]
-
-    return core.runner.wait(work()) if isinstance(client, aio.Client) else core.runner.block(work())
+    core = check_client(client)._core
+    work = reader.read(core, _check(name))
+    return core.runner.wait(work) if isinstance(client, aio.Client) else core.runner.block(work)
 
 
 @overload

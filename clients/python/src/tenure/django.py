@@ -27,8 +27,7 @@ from ._recipes import documents
 from ._recipes import web_format as web
 from ._recipes.web_changes import update
 from ._recipes.web_format import Content, Stored
-from ._recipes.web_store import NO_NAMESPACE, Store, Stores, lifetime_ms
-from ._runtime.log import warn_once
+from ._recipes.web_store import Store, Stores, lifetime_ms
 from ._runtime.runner import Work
 from .errors import InvalidArgument
 from .web_sessions import WebSessions
@@ -50,9 +49,9 @@ def web_sessions() -> WebSessions:
     return _web_sessions(client, _namespace())
 
 
-def _namespace() -> str | None:
+def _namespace() -> str:
     if (namespace := getattr(settings, _NAMESPACE, None)) is None:
-        warn_once(NO_NAMESPACE, _NAMESPACE)
+        raise ImproperlyConfigured(f"set {_NAMESPACE} to the name of this application, so that its logins are its own")
     try:
         return web.Keys(namespace).namespace
     except InvalidArgument as error:
@@ -64,12 +63,9 @@ if settings.configured:
     _namespace()
 
 
-class _ProjectSessions(WebSessions):
-    def __init__(self, client: ClientBase | None, namespace: str | None) -> None:
-        self._stores = Stores(client or Client(), namespace, setting=None)
-
-
-_web_sessions = functools.lru_cache(maxsize=8)(_ProjectSessions)
+@functools.lru_cache(maxsize=8)
+def _web_sessions(client: ClientBase | None, namespace: str) -> WebSessions:
+    return WebSessions(client or Client(), namespace=namespace)
 
 
 def _stores() -> Stores:
@@ -189,9 +185,10 @@ class SessionStore(SessionBase):
             # Other programs and concurrent requests also set the user and the idle timeout.
             if has_changed(_USER):
                 content.user = wanted.user
-            # A date comes closer, so each save computes its idle timeout again.
+            # Each save applies the current settings, and a date comes closer. Another program's login keeps its timeout.
             expiry = wanted.data.get(_EXPIRY)
-            if has_changed(_EXPIRY) or (isinstance(expiry, str) and expiry == content.data.get(_EXPIRY)):
+            is_own = isinstance(expiry, str) or not content.user or _USER in content.data
+            if has_changed(_EXPIRY) or (is_own and expiry == content.data.get(_EXPIRY)):
                 content.idle = wanted.idle
 
         async def work(store: Store) -> tuple[str, dict[str, Any]]:

@@ -16,6 +16,7 @@ import pytest
 
 from . import Client, _redirect, aio
 from ._core import Core
+from ._net.endpoint import TLS_VARIABLES
 from ._runtime.clock import now
 from ._wire import leases as wire
 
@@ -72,7 +73,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
+    """If one test uses the server, no test or fixture may reach a real cluster, whatever their order."""
     _isolate(session.config)
+    if not _redirect.is_active() and any(map(_uses_server, session.items)):
+        guard = contextlib.ExitStack()
+        session.config.add_cleanup(guard.close)
+        guard.enter_context(_redirected(_NO_SERVER))
 
 
 def _isolate(config: pytest.Config) -> None:
@@ -106,14 +112,6 @@ def _forget_early_server() -> None:
     _early_server = None
 
 
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Other fixtures of a test can start before the server, and end after it. They must not reach a real cluster either."""
-    if not _redirect.is_active() and _uses_server(item):
-        guard = contextlib.ExitStack()
-        item.config.add_cleanup(guard.close)
-        guard.enter_context(_redirected(_NO_SERVER))
-
-
 def _uses_server(item: pytest.Item) -> bool:
     """A project may have a fixture of its own with this name."""
     found = item._fixtureinfo.name2fixturedefs.get("tenure_server") if isinstance(item, pytest.Function) else None
@@ -124,6 +122,8 @@ def _uses_server(item: pytest.Item) -> bool:
 def _redirected(endpoint: str) -> Iterator[None]:
     with _redirect.to(endpoint), pytest.MonkeyPatch.context() as patch:
         patch.setenv("TENURE_ENDPOINTS", endpoint)
+        for name in TLS_VARIABLES:
+            patch.delenv(name, raising=False)
         yield
 
 

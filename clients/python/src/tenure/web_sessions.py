@@ -38,7 +38,7 @@ class WebSessions:
     Give each application its own `namespace`. Tokens and sessions of other namespaces count as ended.
     """
 
-    def __init__(self, client: ClientBase, *, namespace: str | None = None) -> None:
+    def __init__(self, client: ClientBase, *, namespace: str) -> None:
         self._stores = Stores(client, namespace)
 
     def create(
@@ -96,7 +96,7 @@ class WebSessions:
 class AsyncWebSessions:
     """`WebSessions` for asyncio, with the same methods."""
 
-    def __init__(self, client: ClientBase, *, namespace: str | None = None) -> None:
+    def __init__(self, client: ClientBase, *, namespace: str) -> None:
         self._stores = Stores(client, namespace)
 
     async def create(

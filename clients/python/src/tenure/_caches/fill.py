@@ -106,7 +106,7 @@ class Filler:
     async def _write(self, request: etcd.TxnRequest) -> int:
         """Waits until the copy has the change, or what prevented it. Returns the revision of the change, or 0."""
         sent_at = now()
-        response = await self._mirror.cluster.write(request, with_id=True)
+        response = await self._mirror.cluster.write(request)
         if not self._mirror.lacks_lease():
             await self._mirror.catch_up(sent_at, response.header)
         return response.header.revision if response.succeeded else 0

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import itertools
 import math
 
 from .. import _arguments as arguments
@@ -18,8 +17,6 @@ from .strict import StrictLease
 
 # The value of a key that is being computed.
 FILLING = b"\0filling"
-# A copy up to this size is compared completely when its watch starts.
-_COMPARED_BYTES_MAX = 64 << 10
 
 
 class Mirror:
@@ -38,6 +35,7 @@ class Mirror:
         self._key_range = arguments.key_range(self.prefix, prefix=True)
         self._keys: dict[bytes, KeyValue | None] = {}
         self._cluster_id = self._changed_at = 0
+        self._history_id = ""
         # The last start of the watch at which the server had the history of the copy.
         self._checked_start = 0
         self._moved = asyncio.Event()
@@ -183,7 +181,10 @@ class Mirror:
         if self._strict_lease:
             self._strict_lease.unload()
         sent_at = clock.now()
+        # It is read first, so that it cannot belong to newer data than the keys.
+        history_id = await self.cluster.history_id()
         response = await self.cluster.read(etcd.RangeRequest(key=self._key_range[0], range_end=self._key_range[1]))
+        self._history_id = history_id
         self._keys = {kv.key: key_value(kv) for kv in response.kvs}
         self._cluster_id = response.header.cluster_id
         self.revision = self._changed_at = response.header.revision
@@ -228,14 +229,13 @@ class Mirror:
                 self._strict_lease.moved(self.revision, has_changed=bool(changes))
 
     async def _has_same_history(self) -> bool:
-        """A server that starts again without its data has the same cluster ID, and may soon have a higher revision."""
+        """A server on an old copy of its directory keeps its history ID, so the count and the newest key matter too."""
+        if (await self.cluster.history_id() != self._history_id) if self._history_id else self._checked_start:
+            return False
         request = etcd.RangeRequest(
             key=self._key_range[0], range_end=self._key_range[1], revision=self.revision, limit=1
         )
         request.sort_target, request.sort_order = etcd.RangeRequest.MOD, etcd.RangeRequest.DESCEND
-        sizes = itertools.accumulate(len(kv.key) + len(kv.value) for kv in self._keys.values() if kv)
-        if all(size <= _COMPARED_BYTES_MAX for size in sizes):
-            request.limit += len(self._keys)
         found = await self.cluster.read(request)
         return found.count == len(self._keys) and all(key_value(kv) == self._keys.get(kv.key) for kv in found.kvs)
 

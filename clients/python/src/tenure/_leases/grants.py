@@ -158,7 +158,7 @@ class Leases:
         if new.keys:
             # A late copy would write the keys again, after the program has changed or deleted them.
             request = wire.GrantRequest(leases=[new])
-            response = await self.cluster.call_once(_method([new]), request, wire.GrantResponse, with_id=True)
+            response = await self.cluster.call_once(_method([new]), request, wire.GrantResponse)
         else:
             _, response = await self.cluster.grant(_Grant([new], lambda: self._is_closed), with_id=False)
         if response.results[0].HasField("refusal"):

@@ -40,7 +40,9 @@ class Revoker:
                     if not first_attempt.done():
                         log(logging.WARNING, "cannot revoke the lease %016x: %s", ids[0], error)
                         first_attempt.set_exception(error)
-                    if not isinstance(error, Unavailable | PermissionDenied | LoginFailed) or now() > end:
+                    # Leases gain time in an outage, so only an answer shows that their time is over.
+                    may_pass = isinstance(error, PermissionDenied | LoginFailed) and now() <= end
+                    if not may_pass and not isinstance(error, Unavailable):
                         break
                     await asyncio.sleep(RETRY_PAUSE if isinstance(error, Unavailable) else REFUSAL_PAUSE)
             self.unsettled.difference_update(ids)

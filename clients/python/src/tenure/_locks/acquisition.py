@@ -8,7 +8,7 @@ import dataclasses
 import logging
 import math
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from .. import _arguments as arguments
 from .. import _kv as kv
@@ -20,7 +20,7 @@ from .._leases.table import end_of, list_all
 from .._net.hedge import PAUSE
 from .._runtime.clock import now
 from .._runtime.log import log
-from .._runtime.runner import Work
+from .._runtime.runner import Work, within
 from .._watch import Watches
 from .._wire import etcd
 from .._wire import leases as wire
@@ -36,6 +36,7 @@ from ..errors import (
     TenureError,
     Unavailable,
 )
+from . import upgrade
 from .claim import Claim, HeldAfterRestore, PassedOver, timed_out, timeout_at
 from .local_queue import LocalQueue, LocalQueues
 from .permits import Permits
@@ -48,6 +49,8 @@ CAMPAIGN_PAUSE = 0.5
 # How often a caller asks for a lock after a restore. Each refusal costs the cluster a log entry.
 LOCK_WAIT_PAUSE = 0.5
 WARNING_INTERVAL = 30
+# How long a call with a shorter timeout waits to learn whether its lock is free.
+ANSWER_TIME_MIN = 1.0
 
 _AT_RISK = Loss(Cause.UNANSWERED, "only a third of the TTL is left")
 
@@ -60,6 +63,8 @@ class Acquisition:
     local_queue: LocalQueue
     claim: Claim | None = None
     owns_session: bool = False
+    # The revision at which the shared claim has become exclusive.
+    upgraded_at: int = 0
     entries: set["Entry"] = dataclasses.field(default_factory=set)
 
 
@@ -70,6 +75,8 @@ class Entry(Hold):
         super().__init__(claim)
         self.acquisition = acquisition
         self.claim = claim
+        # It differs from that of the claim for an upgrade.
+        self.request = claim.request
         # Repeats the call that made this entry, with the time that is left of its timeout.
         self.again = again
         self.is_released = False
@@ -91,7 +98,13 @@ class Entry(Hold):
 
     async def reenter(self) -> "Entry":
         self.check_protects()
-        return Entry(self.acquisition, self.claim, lambda _: self.reenter())
+        entry = Entry(self.acquisition, self.claim, lambda _: self.reenter())
+        entry.request = self.request
+        return entry
+
+    @property
+    def is_upgrade(self) -> bool:
+        return self.request.is_exclusive and not self.claim.request.is_exclusive
 
     async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
         self.check_protects()
@@ -100,7 +113,7 @@ class Entry(Hold):
     async def proclaim(self, value: Text) -> None:
         put = kv.Put(self.claim.key, arguments.candidate(value), lease=self.claim.lease.id)
         self.check_protects()
-        await self.claim.txn(kv.txn([], [put]), with_id=True)
+        await self.claim.txn(kv.txn([], [put]))
 
     async def choose_next(self, value: Text) -> None:
         self.check_protects()
@@ -134,18 +147,36 @@ class Locks:
         self._local_queues_in_use: weakref.WeakKeyDictionary[Claim, LocalQueue] = weakref.WeakKeyDictionary()
 
     async def take(self, session: Lease, request: Request) -> Entry:
-        acquisition, claim = await self._acquire(session, request, now() + request.timeout)
+        acquisition, claim = await self._acquire(session, request, *_limits(request))
         return Entry(acquisition, claim, lambda left: self.take(session, request.repeated(left)))
+
+    async def upgrade(
+        self, holders: Collection[Entry], request: Request, again: Callable[[float], Work[Entry]]
+    ) -> Entry:
+        """`holders` are the caller's entries of the shared lock. It never waits, because two callers could deadlock."""
+        outer = min(holders, key=lambda holder: holder.claim.token)
+        outer.check_protects()
+        # A claim that was re-entered elsewhere has another holder.
+        if any(not holder.acquisition.entries <= {*holders} for holder in holders):
+            raise upgrade.refusal(outer.claim)
+        entry = Entry(outer.acquisition, outer.claim, again)
+        entry.request = request
+        try:
+            outer.acquisition.upgraded_at = await upgrade.upgrade(outer.claim, {one.claim.key for one in holders})
+        except BaseException:
+            self._cluster.runner.try_later(self.release(entry))
+            raise
+        return entry
 
     async def take_alone(
         self, grant_spec: Callable[[], GrantSpec], request: Request, kind: type[Entry] = Entry
     ) -> Entry:
         """Takes a lock with a session of its own. It replaces a session that an outage has cost."""
-        end = now() + request.timeout
+        end, answer_by = _limits(request)
         while True:
-            session = await self._open_session(grant_spec, end)
+            session = await self._open_session(grant_spec, end, answer_by)
             try:
-                acquisition, claim = await self._acquire(session, request, end)
+                acquisition, claim = await self._acquire(session, request, end, answer_by)
                 break
             except LeaseLost as error:
                 try:
@@ -160,10 +191,13 @@ class Locks:
         acquisition.owns_session = True
         return kind(acquisition, claim, lambda left: self.take_alone(grant_spec, request.repeated(left)))
 
-    async def _open_session(self, grant_spec: Callable[[], GrantSpec], end: float) -> Lease:
+    async def _open_session(self, grant_spec: Callable[[], GrantSpec], end: float, answer_by: float) -> Lease:
         while True:
             try:
-                return await self._leases.hold(grant_spec())
+                async with within(answer_by - now()):
+                    return await self._leases.hold(grant_spec())
+            except TimeoutError:
+                raise self._cluster.unanswered() from None
             except Unavailable:
                 # With wrong endpoints, a call without a timeout must not wait forever.
                 if now() >= end or (end == math.inf and not self._cluster.has_answered):
@@ -184,7 +218,9 @@ class Locks:
                     quiet_until = now() + WARNING_INTERVAL
             await asyncio.sleep(CAMPAIGN_PAUSE)
 
-    async def _acquire(self, session: Lease, request: Request, end: float) -> tuple[Acquisition, Claim]:
+    async def _acquire(
+        self, session: Lease, request: Request, end: float, answer_by: float
+    ) -> tuple[Acquisition, Claim]:
         """Waits until it holds the lock. After any error or a cancellation, it leaves the queue."""
         while True:
             local_queue = self._local_queues.of(session, request.name)
@@ -195,9 +231,14 @@ class Locks:
             queueing = self._cluster.runner.try_later(self._queue(acquisition, request, end))
             losing = self._cluster.runner.spawn(session.lost())
             try:
-                await asyncio.wait([queueing, losing], return_when=asyncio.FIRST_COMPLETED)
-                if not queueing.done():
+                # With the pause, a claim that waits reports its own timeout first.
+                limit = None if answer_by == math.inf else answer_by + PAUSE - now()
+                await asyncio.wait([queueing, losing], timeout=limit, return_when=asyncio.FIRST_COMPLETED)
+                if losing.done() and not queueing.done():
                     raise LockLost(request.title, losing.result())
+                if not queueing.done():
+                    has_waited = acquisition.claim and acquisition.claim.has_waited
+                    raise timed_out(request) if has_waited else self._cluster.unanswered()
                 claim = queueing.result()
                 if loss := claim.loss():
                     raise claim.error(loss)
@@ -206,12 +247,15 @@ class Locks:
             except BaseException as error:
                 queueing.cancel()
                 leaving = self._leave(acquisition, queueing)
-                if isinstance(error, LockTimeout | PassedOver):
-                    await asyncio.wait([leaving], timeout=self._cluster.timeout)
+                # A waiter whose key was deleted has lost only its place.
+                is_unclaimed = isinstance(error, LockLost) and error.loss.cause is Cause.UNCLAIMED
+                queues_again = isinstance(error, PassedOver) or (is_unclaimed and not session.loss())
+                if queues_again or isinstance(error, LockTimeout):
+                    await asyncio.wait([leaving], timeout=self._cluster.timeout if queues_again else ANSWER_TIME_MIN)
                 if isinstance(error, LeaseNotFound):
                     self._leases.renewer.lose([session], Loss(Cause.ENDED))
                     raise LockLost(request.title, Loss(Cause.ENDED)) from None
-                if not isinstance(error, PassedOver):
+                if not queues_again:
                     raise
             finally:
                 losing.cancel()
@@ -253,8 +297,6 @@ class Locks:
         finally:
             gate.leave(acquisition.claim.free_permits if acquisition.claim else 0)
         if not acquisition.claim:
-            if request.upgrades is not None:
-                raise timed_out(request)
             async with timeout_at(request, end):
                 await acquisition.local_queue.wait_for_key()
                 acquisition.claim = Claim(self._watches, acquisition.session, request)
@@ -305,8 +347,13 @@ class Locks:
                 entry.claim.end(Loss(Cause.RELEASED))
                 leaving = self._leave(acquisition)
                 await asyncio.wait([leaving], timeout=CLEANUP_TIMEOUT if was_lost else self._cluster.timeout)
-                if not was_lost and leaving.done() and not leaving.result():
+                if not was_lost and not leaving.done():
+                    log(logging.WARNING, "cannot release %s yet, trying in the background", entry.request.title)
+                elif not was_lost and not leaving.result():
                     was_lost, entry.ended = True, Loss(Cause.UNCLAIMED)
+            elif entry.is_upgrade and not any(other.is_upgrade for other in acquisition.entries):
+                sharing = self._cluster.runner.try_later(upgrade.downgrade(entry.claim, acquisition.upgraded_at))
+                await asyncio.wait([sharing], timeout=self._cluster.timeout)
             loss = await self.explain(entry, acquisition.session) if was_lost else None
         finally:
             if is_last and acquisition.owns_session:
@@ -332,3 +379,8 @@ class Locks:
                     if claim and loss.cause is Cause.UNCLAIMED:
                         return Loss(loss.cause, await claim.break_reason())
         return loss
+
+
+def _limits(request: Request) -> tuple[float, float]:
+    """Until when the call waits for other holders, and for the cluster. A try-lock has the timeout of the client."""
+    return now() + request.timeout, now() + max(request.timeout or math.inf, ANSWER_TIME_MIN)

@@ -56,8 +56,6 @@ async def timeout_at(request: Request, end: float) -> AsyncIterator[None]:
 
 
 def timed_out(request: Request) -> LockTimeout:
-    if request.upgrades is not None:
-        return LockTimeout(f"cannot upgrade {request.title}, because others hold it or wait for it. Release it first.")
     return LockTimeout(f"{request.title} was not free in time. `tenure lock who` shows its holder.")
 
 
@@ -70,18 +68,20 @@ class Claim(Hold):
         self.token = 0
         # How many permits were left after it has entered.
         self.free_permits = 0
+        # Whether it has seen a claim that it must wait for.
+        self.has_waited = False
         # The attempts to create the key.
         self.entries: list[Attempt] = []
         self._watches = watches
         self._cluster = watches.cluster
         self._entering: asyncio.Task[bool] | None = None
-        self._holds_at_once = False
+        self._holds_at_once = self._is_held = False
 
     def error(self, loss: Loss) -> LockLost:
         return LockLost(self.request.title, loss)
 
     def _gone(self) -> LockLost:
-        if not self.loss():
+        if self._is_held and not self.loss():
             log(logging.WARNING, "lost %s: its key was deleted", self.request.title)
         self.end(Loss(Cause.UNCLAIMED))
         return self.error(self.ended or Loss(Cause.UNCLAIMED))
@@ -123,14 +123,12 @@ class Claim(Hold):
 
     async def wait(self, end: float) -> None:
         """Waits until this claim holds the lock, and then watches it."""
-        revision, has_waited = self.token, False
+        revision = self.token
         while not self._holds_at_once:
             keys, revision = await self._blockers()
             if not keys:
                 break
-            if self.request.upgrades is not None:
-                raise timed_out(self.request)
-            has_waited, name = True, self.request.name
+            self.has_waited, name = True, self.request.name
             key_ranges = [queue.below(name)] if self.request.permits else [(keys[0], b""), (self.key, b"")]
             if self.request.stores_permits:
                 # One range for both would need permissions for other names, such as `NAME-2`.
@@ -140,21 +138,20 @@ class Claim(Hold):
                     async with asyncio.timeout(REREAD_INTERVAL * random.SystemRandom().uniform(0.8, 1)):
                         await self._watches.changed(key_ranges, revision, {*keys, self.key, name})
         self.bind(self._cluster.runner.spawn(self._watch_key(revision)))
-        if has_waited and self.request.permits:
+        self._is_held = True
+        if self.has_waited and self.request.permits:
             # Waiters of older versions watch for this write. The permit does not depend on it.
             touch = kv.Put(self.key, self.request.value, keep_lease=True)
-            self._cluster.runner.try_later(self._if_claim_exists([touch._wire]))
+            self._cluster.runner.try_later(self.if_exists([touch._wire]))
 
     async def _blockers(self) -> tuple[list[bytes], int]:
         """The keys that this claim waits for, and the revision of the read."""
         request = self.request
-        # An exclusive claim needs only the key before it, unless that belongs to another lock.
+        # An exclusive claim needs only the key before it, unless that is not in the queue.
         for limit in (1, 0) if request.is_exclusive else (0,):
             response = await self._read_ahead(limit)
             keys, *setting = (step.response_range.kvs for step in response.responses)
             ahead = [claim for claim in keys if queue.is_in_queue(request.name, claim)]
-            if request.upgrades:
-                ahead = [claim for claim in ahead if (claim.key, claim.create_revision) not in request.upgrades]
             if ahead or not keys:
                 break
         number = queue.number(setting[0]) if setting else request.permits
@@ -166,19 +163,23 @@ class Claim(Hold):
         name = self.request.name
         ahead = etcd.RequestOp(request_range=queue.by_age(name, "DESCEND", limit, before=self.token))
         if self.request.stores_permits:
-            return await self._if_claim_exists([ahead, kv.Get(name)._wire])
+            return await self.if_exists([ahead, kv.Get(name)._wire])
         if self.request.is_exclusive:
             # A user who may only use the keys below the name cannot yield to a successor.
             with contextlib.suppress(PermissionDenied):
-                return await self._if_claim_exists([ahead, kv.Get(queue.key_of_chosen(name))._wire])
-        return await self._if_claim_exists([ahead])
+                return await self.if_exists([ahead, kv.Get(queue.key_of_chosen(name))._wire])
+        return await self.if_exists([ahead])
 
     async def _watch_key(self, revision: int) -> None:
         while not self.loss():
             try:
                 await self._watches.changed([(self.key, b"")], revision)
                 # Without a read, the transaction would be serializable.
-                revision = (await self._if_claim_exists([kv.Get(self.key)._wire])).header.revision
+                response = await self.if_exists([kv.Get(self.key)._wire])
+                # A key that was overwritten without its lease is no longer a claim.
+                if not queue.is_in_queue(self.request.name, response.responses[0].response_range.kvs[0]):
+                    raise self._gone()
+                revision = response.header.revision
             except TenureError:
                 await asyncio.sleep(PAUSE)
 
@@ -186,14 +187,14 @@ class Claim(Hold):
         """Tells the waiters before the candidate to queue again, so that tokens still increase from holder to holder."""
         name, told = self.request.name, 0
         while True:
-            response = await self._if_claim_exists([etcd.RequestOp(request_range=queue.by_age(name, "ASCEND", 0))])
+            response = await self.if_exists([etcd.RequestOp(request_range=queue.by_age(name, "ASCEND", 0))])
             claims = response.responses[0].response_range.kvs
             waiting = [c for c in claims if c.create_revision > self.token and queue.is_in_queue(name, c)]
             chosen = next((claim.create_revision for claim in waiting if claim.value == value), 0)
             if not chosen:
                 raise InvalidArgument(f"no candidate for {self.request.title} has the value {value!r}")
             if chosen == waiting[0].create_revision:
-                await self.txn(kv.txn([], [kv.Delete(queue.key_of_chosen(name))]), with_id=True)
+                await self.txn(kv.txn([], [kv.Delete(queue.key_of_chosen(name))]))
                 return
             if chosen == told:
                 await self._watches.changed([queue.below(name)], response.header.revision)
@@ -202,7 +203,7 @@ class Claim(Hold):
             touch = kv.Put(self.key, b"", keep_lease=True)
             touch._wire.request_put.ignore_value = True
             choice = kv.Put(queue.key_of_chosen(name), str(chosen), lease=self.lease.id)
-            await self.txn(kv.txn([], [choice, touch]), with_id=True)
+            await self.txn(kv.txn([], [choice, touch]))
             told = chosen
 
     async def break_reason(self) -> str:
@@ -214,18 +215,19 @@ class Claim(Hold):
     def _guarded(self, steps: Sequence[etcd.RequestOp]) -> etcd.TxnRequest:
         return etcd.TxnRequest(compare=[kv.Compare.create_revision(self.key, "==", self.token)._wire], success=steps)
 
-    async def _if_claim_exists(self, steps: Sequence[etcd.RequestOp]) -> etcd.TxnResponse:
+    async def if_exists(self, steps: Sequence[etcd.RequestOp]) -> etcd.TxnResponse:
+        """Runs steps that are safe to repeat, or raises `LockLost`."""
         response = await self._send(self._guarded(steps))
         if not response.succeeded:
             raise self._gone()
         return response
 
-    async def txn(self, request: etcd.TxnRequest, *, with_id: bool = False) -> kv.TxnResult:
+    async def txn(self, request: etcd.TxnRequest) -> kv.TxnResult:
         """Runs a transaction only if this claim still exists."""
         steps = [etcd.RequestOp(request_txn=request)]
         if kv.only_reads(request):
-            response = await self._if_claim_exists(steps)
-        elif not (response := await self._cluster.write(self._guarded(steps), with_id=with_id)).succeeded:
+            response = await self.if_exists(steps)
+        elif not (response := await self._cluster.write(self._guarded(steps))).succeeded:
             raise self._gone()
         return kv.result(response.responses[0].response_txn, response.header.revision)
 

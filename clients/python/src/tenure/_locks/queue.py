@@ -25,8 +25,6 @@ class Request:
     value: bytes
     permits: int
     timeout: float
-    # Only for an upgrade: the keys and tokens of the caller's own claims. It does not wait for them, or for any others.
-    upgrades: frozenset[tuple[bytes, int]] | None = None
 
     @staticmethod
     def of(
@@ -49,8 +47,8 @@ class Request:
         return Request(arguments.name(name), claim, count, arguments.timeout(timeout))
 
     def repeated(self, timeout: float) -> "Request":
-        """The request for a later block, which may be in another thread."""
-        return replace(self, timeout=timeout, upgrades=None)
+        """The request for a later block."""
+        return replace(self, timeout=timeout)
 
     @property
     def is_exclusive(self) -> bool:
@@ -67,11 +65,10 @@ class Request:
 
 
 def is_in_queue(name: bytes, claim: etcd.KeyValue) -> bool:
-    """Keys of locks with longer names are below the name too."""
+    """Data is below the name too, and so are the claims on longer names. Node's etcd3 writes the ID in decimal."""
     rest = claim.key[len(name) + 1 :]
-    if re.fullmatch(rb"(read|write)/\d{19}", rest):
-        return True
-    return b"/" not in rest and b"\0" not in rest and not (claim.lease == 0 and claim.value.isdigit())
+    is_claim = rest in (b"%x" % claim.lease, b"%d" % claim.lease) or re.fullmatch(rb"(read|write)/\d{19}", rest)
+    return bool(claim.lease and is_claim)
 
 
 def below(name: bytes) -> KeyRange:

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
 
 from .._runtime.clock import now
@@ -85,7 +86,7 @@ class Cluster:
         async with limiter:
             waited = now() - max(began, limiter.answered_at)
             if waited >= max(self.timeout, PAUSE):
-                raise self._unanswered()
+                raise self.unanswered()
             has_answer = True
             try:
                 return await work(max(self.timeout - waited, min(self.timeout, PAUSE)))
@@ -96,7 +97,7 @@ class Cluster:
                 if has_answer:
                     limiter.answered_at = now()
 
-    def _unanswered(self) -> Unavailable:
+    def unanswered(self) -> Unavailable:
         return unanswered(self.timeout, ", ".join(member.endpoint for member in self.members))
 
     async def call(self, method: str, request: Message, kind: type[M], limiter: Limiter | None = None) -> M:
@@ -105,6 +106,13 @@ class Cluster:
 
     async def read(self, request: etcd.RangeRequest, limiter: Limiter | None = None) -> etcd.RangeResponse:
         return await self.call("/etcdserverpb.KV/Range", request, etcd.RangeResponse, limiter)
+
+    async def history_id(self) -> str:
+        """It changes when the cluster's data is replaced. Empty if the server does not tell it, as etcd."""
+        try:
+            return (await self.call("/tenure.v1.Upgrades/Status", Empty(), etcd.UpgradeStatusResponse)).history_id
+        except (Refused, InvalidArgument):
+            return ""
 
     async def reach(self) -> None:
         """Moves to a member that answers."""
@@ -118,16 +126,15 @@ class Cluster:
         if len(self.members) > 1:
             self._probing.start()
 
-    async def write(self, request: etcd.TxnRequest, *, with_id: bool = False) -> etcd.TxnResponse:
-        """Recipes write with an ID. The program's own writes have none."""
-        return await self.call_once(TXN, request, etcd.TxnResponse, with_id=with_id)
+    async def write(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
+        return await self.call_once(TXN, request, etcd.TxnResponse)
 
-    async def call_once(self, method: str, request: Message, kind: type[M], *, with_id: bool) -> M:
-        """Sends a request that must not be applied twice. With an ID, it outlasts a failover if the servers support that."""
+    async def call_once(self, method: str, request: Message, kind: type[M]) -> M:
+        """Sends a request that must not be applied twice. It outlasts a failover if the servers support write IDs."""
 
         async def work(limit: float) -> M:
             end = now() + limit
-            if with_id and (answer := await self._call_with_id(Write(method, request, kind), self.for_keys, end)):
+            if answer := await self._call_with_id(Write(method, request, kind), self.for_keys, end):
                 return answer[1]
             return await self._call_once(method, request, kind, end)
 
@@ -155,7 +162,7 @@ class Cluster:
             except Withdrawn:
                 self._trusted_until = 0
                 if now() > end:
-                    raise self._unanswered() from None
+                    raise self.unanswered() from None
                 await asyncio.sleep(PAUSE)
             except (Unavailable, Refused, InvalidArgument) as error:
                 # A member can refuse a login, a permission or a size without looking for a receipt.
@@ -169,7 +176,7 @@ class Cluster:
             counting = self._counting.start()
             await asyncio.wait([counting], timeout=end + PAUSE - now())
             if not counting.done():
-                raise self._unanswered()
+                raise self.unanswered()
             # The request may have begun long before this write.
             if not counting.exception() or now() + PAUSE > end:
                 return counting.result()[1].result()

@@ -17,6 +17,7 @@ from .proxy import Proxy
 from .tls import Credentials, Tls
 
 VARIABLE = "TENURE_ENDPOINTS"
+TLS_VARIABLES = "TENURE_CACERT", "TENURE_CERT", "TENURE_CERT_KEY"
 DEFAULT = "127.0.0.1:2379"
 # How long one address has before the next is tried too.
 HEDGE_DELAY = 0.25
@@ -33,6 +34,7 @@ def parse(endpoints: str | Sequence[str] | None, tls: Tls | None) -> list["Endpo
     origin = ""
     if endpoints is None:
         endpoints, origin = os.environ.get(VARIABLE, "").strip(", ") or DEFAULT, f" in {VARIABLE}"
+        tls = tls or _tls_of_environment()
     if isinstance(endpoints, str):
         endpoints = [endpoint.strip() for endpoint in endpoints.split(",")]
     if not isinstance(endpoints, Sequence) or not endpoints or not all(isinstance(e, str) for e in endpoints):
@@ -43,6 +45,13 @@ def parse(endpoints: str | Sequence[str] | None, tls: Tls | None) -> list["Endpo
         Endpoint(text, origin, credentials if tls or text.startswith("https:") else None)
         for text in dict.fromkeys(endpoints)
     ]
+
+
+def _tls_of_environment() -> Tls | None:
+    """As for the commands, these settings do not apply to endpoints with http:// or unix:."""
+    files = [os.environ.get(name) or None for name in TLS_VARIABLES]
+    is_plain = re.search(r"(^|,)\s*(http|unix):", os.environ.get(VARIABLE, ""))
+    return Tls(*files) if any(files) and not is_plain else None
 
 
 class Endpoint:

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import math
 import os
 import secrets
 import time
@@ -10,17 +11,25 @@ from pathlib import Path
 from .._runtime.runner import in_thread
 from . import documents
 from .config_items import Items
+from .config_layers import Layer, from_json, next_end, to_json
 
 
-async def save(file: Path, items: Items) -> None:
+async def save(file: Path, items: Items, layers: list[Layer]) -> None:
     """Replaces the file atomically. Only the owner can read a new one."""
-    await in_thread(lambda: _replace(file.resolve(), json.dumps(items, indent=2).encode()))
+    content = items if next_end(layers) == math.inf else [items, list(map(to_json, layers))]
+    await in_thread(lambda: _replace(file.resolve(), json.dumps(content, indent=2).encode()))
 
 
-async def load(file: Path) -> tuple[Items, float]:
-    """The items, and their age in seconds. Raises `OSError` or `ValueError`."""
+async def load(file: Path) -> tuple[list[Layer], float]:
+    """Also returns their age in seconds. Raises `OSError` or `ValueError`."""
     content, modified_at = await in_thread(lambda: (file.read_bytes(), file.stat().st_mtime))
-    return documents.decode_object(content), max(0, time.time() - modified_at)
+    age = max(0, time.time() - modified_at)
+    if not content.lstrip().startswith(b"["):
+        return [Layer("", documents.decode_object(content))], age
+    try:
+        return list(map(from_json, documents.decode(content)[1])), age
+    except (LookupError, TypeError) as error:
+        raise ValueError(f"it has no configuration set: {error!r}") from None
 
 
 def _replace(file: Path, content: bytes) -> None:

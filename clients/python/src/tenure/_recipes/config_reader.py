@@ -1,26 +1,30 @@
 """Reads a configuration set with its overrides and the sets that it extends, all at one revision, and follows it."""
 
+import asyncio
 import contextlib
 import copy
 import json
 import logging
-from dataclasses import dataclass
+import math
 from pathlib import Path
 from typing import Any, Self, TypeVar, overload
 
 from .. import _arguments as arguments
 from .. import _kv as kv
 from .._core import Core
+from .._leases.renewer import BATCH_MAX
 from .._net.cluster import TXN
 from .._runtime.clock import now
-from .._runtime.log import log, warn_once
+from .._runtime.log import log
 from .._runtime.runner import first
 from .._watch import Watch
 from .._wire import etcd
-from ..errors import InvalidArgument, PermissionDenied, TenureError
+from .._wire import leases as wire
+from ..errors import InvalidArgument, PermissionDenied, Refused, TenureError
 from . import config_file, documents
 from . import config_items as tree
 from .config_items import Items
+from .config_layers import Layer, Override, combine, next_end
 from .following import Feed
 
 T = TypeVar("T")
@@ -31,6 +35,10 @@ _CHAIN_MAX = 32
 _NEW = ".new/"
 # Follows the JSON of a set that keeps the order of its names.
 _KEEPS_ORDER = b"\t"
+# How long the cluster has to confirm that an override continues after its end.
+_END_DELAY = 1.0
+# Stands for a wait without an end.
+_SLEEP_MAX = 1e6
 
 
 class ConfigError(TenureError):
@@ -104,19 +112,9 @@ def _as_type(name: str, value: Any, kind: type) -> Any:
             value = documents.decode(value)
     if type(value) is kind or (type(value), kind) == (int, float):
         if kind is float and float(value) != value:
-            warn_once("the value of %s is rounded, because a float cannot hold it", name)
+            raise ConfigError(f"a float cannot hold the value of {name} exactly. Read it as an int.")
         return kind(value)
     raise ConfigError(f"the value of {name} has the type {found.__name__}, not {kind.__name__}")
-
-
-@dataclass(frozen=True)
-class _Layer:
-    """What one set contributes."""
-
-    items: Items
-    overrides: list[tuple[str, Any]]
-    extends: str | None
-    keeps_order: bool
 
 
 def _keys(name: str) -> tuple[str, str]:
@@ -124,7 +122,8 @@ def _keys(name: str) -> tuple[str, str]:
     return f"/config/{name}", f"/config-overrides/{name}/"
 
 
-def _layer(name: str, stored: kv.KeyValue, override_keys: list[kv.KeyValue]) -> _Layer:
+def _layer(name: str, stored: kv.KeyValue, override_keys: list[kv.KeyValue]) -> tuple[Layer, str | None]:
+    """Also returns the name of the set that it extends."""
     try:
         items = documents.decode_object(stored.value)
     except ValueError as error:
@@ -138,13 +137,19 @@ def _layer(name: str, stored: kv.KeyValue, override_keys: list[kv.KeyValue]) -> 
     overrides = []
     for item, key in named:
         if (item, key.lease) not in marks:
-            overrides.append((item, value := tree.typed(key.value.decode(errors="replace"))))
-            if (_NEW + item, key.lease) in marks and not tree.find(items, item):
+            value = tree.typed(key.value.decode(errors="replace"))
+            if is_new := (_NEW + item, key.lease) in marks and not tree.find(items, item):
                 items[item] = value
-    return _Layer(items, overrides, extends, stored.value.endswith(_KEEPS_ORDER))
+            overrides.append(Override(item, value, is_new, key.lease))
+    return Layer(name, items, overrides, stored.value.endswith(_KEEPS_ORDER)), extends
 
 
-async def read(core: Core, names: list[str]) -> tuple[Config, list[str], etcd.ResponseHeader]:
+async def read(core: Core, name: str) -> Config:
+    layers, header = await _read_chain(core, [name])
+    return Config(_combine(layers), header.revision)
+
+
+async def _read_chain(core: Core, names: list[str]) -> tuple[list[Layer], etcd.ResponseHeader]:
     """`names` are the set and those that it extended the last time. If it still does, one request is enough."""
     is_remembered = len(names) > 1
     while True:
@@ -163,12 +168,12 @@ async def read(core: Core, names: list[str]) -> tuple[Config, list[str], etcd.Re
             continue
         layers, names = _chain(names, kv.result(response, response.header.revision).reads)
         if len(layers) == len(names):
-            return Config(_combine(layers), response.header.revision), names, response.header
+            return layers, response.header
 
 
-def _chain(names: list[str], reads: list[list[kv.KeyValue]]) -> tuple[list[_Layer], list[str]]:
+def _chain(names: list[str], reads: list[list[kv.KeyValue]]) -> tuple[list[Layer], list[str]]:
     """The layers that the reads have, and their names. If one is missing, its name comes last."""
-    layers: list[_Layer] = []
+    layers: list[Layer] = []
     chain = names[:1]
     for name, stored, overrides in zip(names, reads[::2], reads[1::2], strict=True):
         if name != chain[-1]:
@@ -177,8 +182,9 @@ def _chain(names: list[str], reads: list[list[kv.KeyValue]]) -> tuple[list[_Laye
             if layers:
                 raise ConfigError(f"{chain[-2]} extends {name}, which does not exist")
             raise SetNotFound(f"there is no configuration set {name}. Create it with `tenure config set`.")
-        layers.append(_layer(name, stored[0], overrides))
-        if (parent := layers[-1].extends) is None:
+        layer, parent = _layer(name, stored[0], overrides)
+        layers.append(layer)
+        if parent is None:
             break
         if parent in chain:
             raise ConfigError(f"a set must not extend itself: {' extends '.join([*chain, parent])}")
@@ -188,19 +194,25 @@ def _chain(names: list[str], reads: list[list[kv.KeyValue]]) -> tuple[list[_Laye
     return layers, chain
 
 
-def _combine(layers: list[_Layer]) -> Items:
-    items: Items = {}
-    is_ordered = any(layer.keeps_order for layer in layers)
+def _combine(layers: list[Layer], at: float = -math.inf) -> Items:
     try:
-        for layer in reversed(layers):
-            inherited = copy.deepcopy(items) if is_ordered else {}
-            tree.merge(items, layer.items)
-            for name, value in layer.overrides:
-                tree.override(items, name, value)
-            items = tree.arranged(items, inherited, layer.items if layer.keeps_order else {})
+        return combine(layers, at)
     except RecursionError:
         raise ConfigError("the set is nested too deeply") from None
-    return items
+
+
+async def _read_ends(core: Core, layers: list[Layer]) -> None:
+    """Asks when the leases of the overrides end."""
+    leased = [override for layer in layers for override in layer.overrides if override.lease]
+    ids, remaining = list({override.lease for override in leased}), dict[int, float]()
+    try:
+        for at in range(0, len(ids), BATCH_MAX):
+            leases = await core.list_leases(wire.ListRequest(ids=ids[at : at + BATCH_MAX]))
+            remaining.update((lease.id, lease.remaining_ms / 1000) for lease in leases)
+    except Refused:  # etcd lacks this call.
+        return
+    for override in leased:
+        override.end = now() + remaining.get(override.lease, 0)
 
 
 async def _until_changed(watch: Watch) -> None:
@@ -216,33 +228,63 @@ class ConfigFeed(Feed[Config]):
         self._names = [name]
         self._file = file
         self._config = Config({}, 0)
+        self._layers: list[Layer] = []
         self._is_saved = False
+        self._ending: asyncio.TimerHandle | None = None
 
     def latest(self) -> Config:
         return self._config
 
     def inherit(self, parent: Self) -> None:
         super().inherit(parent)
-        self._config = parent._config
+        self._config, self._layers = parent._config, parent._layers
+        self.core.runner.post(self._plan_end, -math.inf)
 
     async def _follow(self) -> None:
         sent_at = now()
-        config, self._names, header = await read(self.core, self._names)
-        is_new = not self.version or json.dumps(config._items) != json.dumps(self._config._items)
+        layers, header = await _read_chain(self.core, self._names)
+        self._names = [layer.set for layer in layers]
+        await _read_ends(self.core, layers)
+        config = Config(_combine(layers), header.revision)
+        is_new = not self.version or self._differs(config)
+        has_ends = min(next_end(layers), next_end(self._layers)) < math.inf
         # The file comes first, so that the program never restarts with an older version than it has used.
-        if self._file and (is_new or not self._is_saved):
-            self._is_saved = await self._save(self._file, config._items)
-        self._config = config
+        if self._file and (is_new or has_ends or not self._is_saved):
+            self._is_saved = await self._save(self._file, config._items, layers)
+        is_new = not self.version or self._differs(config)
+        self._config, self._layers = config, layers
         self._publish(is_new=is_new, confirmed_at=sent_at)
+        self._plan_end(-math.inf)
         key_ranges = []
         for key, prefix in map(_keys, self._names):
             key_ranges += [arguments.key_range(key, prefix=False), arguments.key_range(prefix, prefix=True)]
         with self._watching(key_ranges, header.revision) as watches:
-            await first(*map(_until_changed, watches), self._keep_confirmed(key_ranges[0][0], header, watches))
+            confirming = self._keep_confirmed(key_ranges[0][0], header, watches)
+            # The lease may have been renewed.
+            ending = asyncio.sleep(min(max(next_end(layers) - now(), _END_DELAY / 2), _SLEEP_MAX))
+            await first(*map(_until_changed, watches), confirming, ending)
 
-    async def _save(self, file: Path, items: Items) -> bool:
+    def _differs(self, config: Config) -> bool:
+        return json.dumps(config._items) != json.dumps(self._config._items)
+
+    def _plan_end(self, after: float) -> None:
+        if self._ending:
+            self._ending.cancel()
+        if (end := next_end(self._layers, after)) < math.inf:
+            self._ending = self.core.runner.loop.call_later(end + _END_DELAY - now(), self._end_overrides, end)
+
+    def _end_overrides(self, at: float) -> None:
+        """The cluster has not confirmed in time that they continue."""
+        config = Config(_combine(self._layers, at), self._config.revision)
+        if not self.is_closed and self._differs(config):
+            self._config = config
+            self.version += 1
+            self._wake()
+        self._plan_end(at)
+
+    async def _save(self, file: Path, items: Items, layers: list[Layer]) -> bool:
         try:
-            await config_file.save(file, items)
+            await config_file.save(file, items, layers)
         except (OSError, ValueError) as error:
             log(logging.WARNING, "cannot save the copy of %s in %s: %s", self._what, file, error)
             return False
@@ -251,6 +293,8 @@ class ConfigFeed(Feed[Config]):
     async def _fail(self, error: TenureError) -> None:
         if self._file and not self.version and not isinstance(error, ConfigError):
             with contextlib.suppress(OSError, ValueError):
-                items, age = await config_file.load(self._file)
-                self._config, self.confirmed_at, self.version = Config(items, 0), now() - age, 1
+                self._layers, age = await config_file.load(self._file)
+                self._config = Config(_combine(self._layers, at := now()), 0)
+                self.confirmed_at, self.version = at - age, 1
+                self._plan_end(at)
         await super()._fail(error)

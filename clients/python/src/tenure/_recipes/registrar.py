@@ -291,4 +291,4 @@ class Registrar:
                 await self.core.end(lease, "the instance is not healthy")
 
     async def _swap(self, key: kv.KeyValue, change: kv.Operation) -> kv.TxnResult:
-        return await self.core.write(kv.txn([kv.Compare.mod_revision(self._key, "==", key.mod_revision)], [change]))
+        return await self.core.txn(kv.txn([kv.Compare.mod_revision(self._key, "==", key.mod_revision)], [change]))

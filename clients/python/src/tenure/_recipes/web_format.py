@@ -9,7 +9,6 @@ from typing import Any
 
 from .. import _arguments as arguments
 from .._kv import KeyValue
-from .._runtime.log import warn_once
 from ..errors import InvalidArgument, TenureError
 from . import documents
 
@@ -53,7 +52,7 @@ class WebSession:
     data: dict[str, Any] = field(repr=False)
     idle: float
     lease: int
-    namespace: str | None = field(default=None, repr=False)
+    namespace: str = field(default="", repr=False)
 
 
 @dataclass(frozen=True)
@@ -92,7 +91,7 @@ def checked(content: Content) -> Content:
     copy = documents.decode(encoded)
     for name, value in content.data.items():
         if name not in copy["data"] or copy["data"][name] != value:
-            warn_once("JSON changes the session's entry %s: tuples become lists, and keys become strings", repr(name))
+            raise InvalidArgument(f"JSON would change the session's entry {name!r}. Use lists, and strings as keys.")
     return Content(copy["user"], copy["data"], copy["idle_ms"] / 1000)
 
 
@@ -102,15 +101,15 @@ def _document(content: Content) -> dict[str, Any]:
 
 
 class Keys:
-    """The keys of the sessions in one namespace, or of those without one."""
+    """The keys of the sessions in one namespace."""
 
-    def __init__(self, namespace: str | None) -> None:
-        if namespace is not None and not (isinstance(namespace, str) and _NAMESPACE.fullmatch(namespace)):
+    def __init__(self, namespace: str) -> None:
+        if not (isinstance(namespace, str) and _NAMESPACE.fullmatch(namespace)):
             raise InvalidArgument(
                 f"a namespace has 1 to 64 characters of A-Za-z0-9._-, and starts with a letter or digit: {namespace!r}"
             )
         self.namespace = namespace
-        self._root = "" if namespace is None else "/web-sessions/" + namespace
+        self._root = "/web-sessions/" + namespace
         self.sessions = f"{self._root}/sessions/"
 
     def index(self, user: str) -> str:

@@ -28,8 +28,6 @@ _READS_PER_TXN = 100
 # The shortest lifetime that the server accepts.
 _LIFETIME_MIN_MS = 100
 
-NO_NAMESPACE = "web sessions have no namespace, so all such applications on the cluster share their logins. Set %s."
-
 
 def lifetime_ms(lifetime: float | None) -> int:
     return 0 if lifetime is None else arguments.milliseconds("lifetime", lifetime, web.SECONDS_MIN)
@@ -75,7 +73,7 @@ class Store:
         steps += (kv.Put(key, value, lease=lease) for key, value in after.items() if moves or before.get(key) != value)
         is_unchanged = kv.Compare.mod_revision(self.keys.sessions + old.id, "==", stored.revision)
         try:
-            result = await self.core.write(kv.txn([is_unchanged], steps))
+            result = await self.core.txn(kv.txn([is_unchanged], steps))
         except LeaseNotFound:
             return None
         if moves:
@@ -140,7 +138,7 @@ class Store:
         # Another request may have ended a session that a strict cache still has. Only the response to a write waits
         # for the caches. This one changes nothing. A user who may not send it cannot end any session.
         with contextlib.suppress(PermissionDenied):
-            await self.core.write(kv.txn([], [kv.Delete(self.keys.sessions)]))
+            await self.core.txn(kv.txn([], [kv.Delete(self.keys.sessions)]))
         return len(keys)
 
     async def _get(self, key: str, *, prefix: bool = False) -> list[kv.KeyValue]:
@@ -150,13 +148,10 @@ class Store:
 class Stores:
     """Runs work on the store of the current process. It may be created before a fork."""
 
-    def __init__(self, client: ClientBase, namespace: str | None, setting: str | None = "`namespace`") -> None:
-        """Without a namespace, it warns and names the `setting`. With None, the caller does that."""
+    def __init__(self, client: ClientBase, namespace: str) -> None:
         self._keys = Keys(namespace)
         self._client = check_client(client)
         self._stores: dict[Core, Store] = {}
-        if namespace is None and setting:
-            log(logging.WARNING, NO_NAMESPACE, setting)
 
     def current(self) -> Store:
         core = self._client._core

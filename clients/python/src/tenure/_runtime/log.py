@@ -5,7 +5,6 @@ The loop never calls a handler. One that blocks, or whose lock an interrupted th
 
 import asyncio
 import contextlib
-import functools
 import logging
 import weakref
 from collections import deque
@@ -37,12 +36,6 @@ def log(level: int, message: str, *arguments: object) -> None:
         _launch(loop)
     if len(_BACKLOGS[loop]) < BACKLOG_MAX:
         _BACKLOGS[loop].append((level, message, arguments))
-
-
-@functools.lru_cache(maxsize=1000)
-def warn_once(message: str, *arguments: str) -> None:
-    """For mistakes that a program repeats with each request."""
-    log(logging.WARNING, message, *arguments)
 
 
 def _launch(loop: Loop) -> None:

@@ -18,18 +18,18 @@ from .log import log
 _FORK_HOOKS = "py-call-uwsgi-fork-hooks"
 # With these options, uWSGI needs the GIL at points where `_FORK_HOOKS` has released it.
 _INCOMPATIBLE = {"mule", "mules", "daemonize2", "lazy", "lazy-apps"}
+_CAN_HANG = "new uWSGI processes can hang, because the client is used before they are forked. Pass --lazy-apps."
 _OFF = (b"0", b"false", b"no", b"off")
 
 
 def protect_workers() -> None:
-    """Does nothing outside of uWSGI. Raises if it runs no threads, and warns if a forked process can still hang."""
+    """Does nothing outside of uWSGI. Raises if it runs no threads, or if a forked process could still hang."""
     uwsgi: Any = sys.modules.get("uwsgi")
     if hasattr(uwsgi, "opt") and not uwsgi.has_threads:
         raise InvalidArgument("uWSGI runs no threads between requests, so leases would expire. Pass --enable-threads.")
     if not hasattr(uwsgi, "opt") or hasattr(uwsgi, "_tenure") or not _will_fork(uwsgi):
         return
-    # A program can import this module twice, so its state is in uWSGI's module.
-    uwsgi._tenure = []
+    lent: list[object] = []
     options = {name for name, value in uwsgi.opt.items() if _is_on(value)}
     if _FORK_HOOKS in uwsgi.opt:
         is_protected = _FORK_HOOKS in options
@@ -37,10 +37,12 @@ def protect_workers() -> None:
         # uWSGI may have finished loading.
         is_protected = False
     else:
-        is_protected = _INCOMPATIBLE.isdisjoint(options) and _enable_after_loading(uwsgi._tenure)
+        is_protected = _INCOMPATIBLE.isdisjoint(options) and "spooler" not in options and _enable_after_loading(lent)
     # The option covers only workers.
     if not is_protected or "spooler" in options:
-        _warn()
+        raise InvalidArgument(_CAN_HANG)
+    # A program can import this module twice, so its state is in uWSGI's module.
+    uwsgi._tenure = lent
 
 
 def _will_fork(uwsgi: Any) -> bool:
@@ -81,9 +83,10 @@ def _enable_after_loading(lent: list[object]) -> bool:
             process.uwsgi_manage_opt(lend(_FORK_HOOKS), None)
             # With the option, uWSGI expects that it has released the GIL after loading.
             process.uwsgi_manage_opt(lend("call-post-app"), lend("gil_real_release"))
-        else:
-            _warn()
-        return 0
+            return 0
+        log(logging.ERROR, _CAN_HANG)
+        # uWSGI exits then.
+        return -1
 
     if not has_one_interpreter():
         return False
@@ -92,8 +95,3 @@ def _enable_after_loading(lent: list[object]) -> bool:
     process.uwsgi_register_hook(lend("tenure"), hook)
     process.uwsgi_manage_opt(lend("hook-post-app"), lend(f"tenure:{_FORK_HOOKS}"))
     return True
-
-
-def _warn() -> None:
-    warning = "new uWSGI processes can hang, because the client is used before they are forked. Pass --lazy-apps."
-    log(logging.WARNING, warning)

@@ -347,3 +347,23 @@ class AuthenticateResponse(_message.Message):
     header: ResponseHeader
     token: str
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., token: _Optional[str] = ...) -> None: ...
+
+class UpgradeStatusResponse(_message.Message):
+    __slots__ = ("header", "version", "format", "newest_format", "formats_held", "disk_waiting_ms", "disk_hung", "history_id")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    FORMAT_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_FORMAT_FIELD_NUMBER: _ClassVar[int]
+    FORMATS_HELD_FIELD_NUMBER: _ClassVar[int]
+    DISK_WAITING_MS_FIELD_NUMBER: _ClassVar[int]
+    DISK_HUNG_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_ID_FIELD_NUMBER: _ClassVar[int]
+    header: ResponseHeader
+    version: str
+    format: int
+    newest_format: int
+    formats_held: bool
+    disk_waiting_ms: int
+    disk_hung: bool
+    history_id: str
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., version: _Optional[str] = ..., format: _Optional[int] = ..., newest_format: _Optional[int] = ..., formats_held: _Optional[bool] = ..., disk_waiting_ms: _Optional[int] = ..., disk_hung: _Optional[bool] = ..., history_id: _Optional[str] = ...) -> None: ...
