@@ -85,7 +85,7 @@
           </sourceDirectories>
           <includes>
             <include>etcd/{auth,authpb,header,kv,lease,mvccpb,watch}.proto</include>
-            <include>tenure/v1/{leases,transactions}.proto</include>
+            <include>tenure/v1/{leases,transactions,upgrades}.proto</include>
           </includes>
         </configuration>
         <executions>

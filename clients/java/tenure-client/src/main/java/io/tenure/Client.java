@@ -241,16 +241,6 @@ final class Client implements Tenure, StopsWork {
     }
 
     @Override
-    public WebSessions webSessions() {
-        return webStores.withoutNamespace();
-    }
-
-    @Override
-    public WebSessions webSessions(Duration lifetime) {
-        return webStores.withoutNamespace().withLifetime(lifetime);
-    }
-
-    @Override
     public WebSessions webSessions(String namespace) {
         return webStores.in(namespace);
     }

@@ -41,8 +41,8 @@ public interface DistributedLock {
     }
 
     /**
-     * Waits for the lock. The timeout limits the wait for other holders: the first attempt may take the request timeout, so a free lock is
-     * acquired even with a timeout of zero.
+     * Waits for the lock. A free lock is acquired even with a timeout of zero. In an outage, the call ends after the timeout, but not
+     * before 1 s. With a timeout of zero, or before the client's first connection, it may take the request timeout.
      *
      * @throws LockTimeoutException if someone else still holds it
      * @throws UnavailableException if the cluster has not answered
@@ -63,7 +63,7 @@ public interface DistributedLock {
 
     /**
      * Like {@link #acquire()}, without blocking. To stop waiting, cancel this future, or call {@code orTimeout} on it. A timeout of
-     * {@code get} does not stop the call.
+     * {@code get} cancels it too.
      *
      * <p>On Java 9 and later, the call also stops if all stages that directly depend on it end first. But if a stage times out between the
      * acquisition and its own start, nobody closes the lock. So prefer {@link #acquireAsync(Duration)}.

@@ -30,19 +30,15 @@ public interface HeldLock extends Held, AutoCloseable {
     HeldLock interruptOnLoss();
 
     /**
-     * Declares that the calling thread works under this lock, until this handle or the result is closed. {@link Tenure#close} then
-     * interrupts the thread, and waits for it. If the work continues, the lock expires instead of being released.
+     * Asks {@link Tenure#close} to interrupt the calling thread, until this handle or the result is closed. Without this call, a closing
+     * client only waits for the lock's release.
      *
      * @throws ClosedException if the client is closing, unless this thread or this acquisition already has such work
      */
-    default Subscription coverWork() {
-        return () -> {};
-    }
+    Subscription coverWork();
 
     /** Like {@link #coverWork()}, but calls {@code stop} instead of interrupting the thread. */
-    default Subscription coverWork(Runnable stop) {
-        return () -> {};
-    }
+    Subscription coverWork(Runnable stop);
 
     /** Returns the reason that was given to {@code tenure lock break} within the last minute, or null. */
     default @Nullable String breakReason() {

@@ -9,8 +9,8 @@ import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /**
- * The calls of {@link Tenure} for keys. Reads are linearizable. Each write is sent once: without an answer, it fails with an
- * {@link UnknownOutcomeException}. Only a put with a TTL is first repeated at other members, and still applied once.
+ * The calls of {@link Tenure} for keys. Reads are linearizable. Each write is applied at most once, and on Tenure it survives the loss of a
+ * member. If no member answers it in time, it fails with an {@link UnknownOutcomeException}.
  */
 public interface Keys {
     /** Returns a key, or null if it does not exist. */

@@ -32,8 +32,8 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discover
     }
 
     /**
-     * Returns a lock. Its claims are the keys below {@code name/}, so store nothing else there. All such locks share one session. If that
-     * is lost, so are the held locks, and waiters and later calls use a new one.
+     * Returns a lock. Its claims are keys below {@code name/}. All such locks share one session. If that is lost, so are the held locks,
+     * and waiters and later calls use a new one.
      */
     DistributedLock lock(String name);
 
@@ -54,9 +54,10 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discover
     /**
      * Stops the work that the library runs, and releases all locks and leases. Without this call, others must wait for the TTL.
      *
-     * <p>It first interrupts leader loops and annotated methods, and waits for at most the {@linkplain TenureBuilder#closeTimeout close
-     * timeout}. The client still works during that time. It never waits for its own caller. It then reports all locks and leases as lost,
-     * releases them within the request timeout, and ends the threads. A lock whose work still runs is not released, but expires.
+     * <p>It first interrupts leader loops and annotated methods. It waits for them, and for the release of the locks that other threads
+     * have acquired, for at most the {@linkplain TenureBuilder#closeTimeout close timeout}. The client still works during that time. It
+     * never waits for its own caller. It then reports all locks and leases as lost, releases them within the request timeout, and ends the
+     * threads. A lock whose work still runs is not released, but expires.
      */
     @Override
     void close();

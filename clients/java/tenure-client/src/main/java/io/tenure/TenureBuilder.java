@@ -6,6 +6,7 @@ import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.GrantSpec;
 import io.tenure.internal.net.Cluster;
 import io.tenure.internal.net.Endpoint;
+import io.tenure.internal.net.Environment;
 import io.tenure.internal.net.Login;
 import io.tenure.internal.net.Tls;
 import io.tenure.internal.runtime.Arguments;
@@ -37,7 +38,8 @@ public final class TenureBuilder {
 
     /**
      * Sets the addresses of all members, such as {@code db-1:2379} or {@code https://db-1:2379}. One text may have several, separated by
-     * commas. The default is the variable {@code TENURE_ENDPOINTS}.
+     * commas. The default is the variable {@code TENURE_ENDPOINTS}, with the files in {@code TENURE_CACERT}, {@code TENURE_CERT} and
+     * {@code TENURE_CERT_KEY}.
      */
     public TenureBuilder endpoints(String... endpoints) {
         return endpoints(Arrays.asList(Arguments.present("endpoints", endpoints)));
@@ -56,7 +58,7 @@ public final class TenureBuilder {
         return this;
     }
 
-    /** Sets how long {@link Tenure#close} waits for leader loops and annotated methods to stop. The default is 10 s. */
+    /** Sets how long {@link Tenure#close} waits for the holders of locks to finish. The default is 10 s. */
     public TenureBuilder closeTimeout(Duration timeout) {
         closeTimeout = Arguments.nanos("close timeout", timeout);
         return this;
@@ -128,8 +130,7 @@ public final class TenureBuilder {
     /** Checks the settings, and starts the client. It does not wait for a connection: {@link Tenure#ping} does. */
     public Tenure build() {
         requireUnsafe();
-        String defaultEndpoints = Endpoint.testDefault != null ? Endpoint.testDefault : System.getenv("TENURE_ENDPOINTS");
-        List<Endpoint> members = Endpoint.parseAll(endpoints.trim().isEmpty() ? defaultEndpoints : endpoints, tls);
+        List<Endpoint> members = endpoints.trim().isEmpty() ? Environment.endpoints(tls) : Endpoint.parseAll(endpoints, tls);
         String name = holder == null ? Program.nameAtHost() : holder;
         Cluster cluster = new Cluster(new Loop(), members, new Login(user, password), requestTimeout);
         GrantSpec session = GrantSpec.of(NewLease.newBuilder().setTtlMs(sessionTtlMillis).setReserved(reservesSessions));

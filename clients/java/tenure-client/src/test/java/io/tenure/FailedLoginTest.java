@@ -27,10 +27,10 @@ class FailedLoginTest extends ServerFixture {
 
     @Test
     void aLogoutFailsIfItCannotWaitForCaches() {
-        WebSessionId id = tenure.webSessions().create(WebToken.random(), WebContent.of("alice")).id();
+        WebSessionId id = tenure.webSessions("shop").create(WebToken.random(), WebContent.of("alice")).id();
         // The key of the write that changes nothing, with its tag and its length.
-        requireLoginAt("\n\n/sessions/");
-        assertFails(PermissionException.class, NO_LOGIN, () -> tenure.webSessions().end(id));
+        requireLoginAt("\n\034/web-sessions/shop/sessions/");
+        assertFails(PermissionException.class, NO_LOGIN, () -> tenure.webSessions("shop").end(id));
     }
 
     @Test

@@ -118,11 +118,11 @@ class LockTest extends ServerFixture {
     }
 
     @Test
-    void longerNamesAreOtherLocksButDataBlocks() throws Exception {
+    void longerNamesAndDataAreNotInTheQueue() throws Exception {
         other.lock(name + "/订单").permits(2).acquire();
         tenure.lock(name).acquire(Duration.ZERO).close();
         other.put(name + "/data", "text");
-        assertFails(LockTimeoutException.class, "has no lease", () -> tenure.lock(name).acquire(Duration.ZERO));
+        tenure.lock(name).acquire(Duration.ZERO).close();
     }
 
     @Test

@@ -54,14 +54,14 @@ class OutageTest extends ServerFixture {
     }
 
     @Test
-    void aWriteWithoutAnAnswerIsNotRepeated() {
+    void aWriteWithoutAnAnswerIsAppliedOnce() {
         tenure.ping();
         proxy.silenceResponses();
         CompletableFuture<Long> put = tenure.putAsync(name, new byte[1]);
         eventually(() -> assertThat(other.get(name)).isNotNull());
         proxy.cut();
         proxy.restore();
-        assertFails(UnknownOutcomeException.class, "read before you repeat", () -> resultOf(put));
+        assertThat(resultOf(put)).isEqualTo(other.get(name).createRevision());
         assertThat(tenure.list(name)).extracting(KeyValue::version).containsExactly(1L);
     }
 

@@ -1,6 +1,7 @@
 package io.tenure;
 
 import static io.tenure.support.Waiting.TIMEOUT;
+import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofSeconds;
@@ -12,6 +13,8 @@ import io.tenure.support.Background;
 import io.tenure.support.Jvm;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.Test;
 
 /** Closing a client while leader loops and annotated methods run. */
@@ -52,6 +55,39 @@ class RunningWorkTest extends ServerFixture {
         assertThat(lossOf(covered).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
         assertThat(lossOf(byHand).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
         assertThatThrownBy(() -> resultOf(waiter)).isInstanceOf(ClosedException.class);
+    }
+
+    @Test
+    void closeWaitsForTheLockOfAnotherThread() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        HeldLock held = Background.start(() -> client.lock(name).acquire()).join();
+        Background<?> closing = Background.start(() -> {
+            client.close();
+            return true;
+        });
+        eventually(() -> assertThatThrownBy(() -> client.lock(name + "-new").acquire().close()).isInstanceOf(ClosedException.class));
+        held.txn().put(name, "saved").commit();
+        held.close();
+        closing.join();
+        assertThat(ownLeases()).isEmpty();
+    }
+
+    @Test
+    void theLockOfAnotherThreadIsLeftToExpire() throws Exception {
+        Tenure client = client(settings().closeTimeout(ofMillis(50)));
+        HeldLock held = Background.start(() -> client.lock(name).acquire()).join();
+        client.close();
+        assertThat(claims()).extracting(KeyValue::createRevision).containsExactly(held.token());
+    }
+
+    @Test
+    void aTimeoutOfGetGivesThePlaceInTheQueueUp() throws Exception {
+        Tenure client = client(settings());
+        other.lock(name).acquire();
+        CompletableFuture<HeldLock> waiter = client.lock(name).acquireAsync();
+        awaitClaims(2);
+        assertThatThrownBy(() -> waiter.get(1, TimeUnit.MILLISECONDS)).isInstanceOf(TimeoutException.class);
+        awaitClaims(1);
     }
 
     @Test

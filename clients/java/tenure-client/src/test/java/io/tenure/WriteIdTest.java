@@ -39,7 +39,7 @@ class WriteIdTest extends ServerFixture {
 
     @Test
     void aWebSessionIsCreatedAndChangedOnce() throws Exception {
-        WebSessions sessions = tenure.webSessions();
+        WebSessions sessions = tenure.webSessions("shop");
         WebToken token = WebToken.random();
         withLostResponse(() -> sessions.createAsync(token, WebContent.of(MARK)), () -> awaitSessionOf(MARK));
         withLostResponse(() -> sessions.changeAsync(token.id(), old -> old.withUser(old.user() + "+")), () -> awaitSessionOf(MARK + "+"));
@@ -47,7 +47,7 @@ class WriteIdTest extends ServerFixture {
     }
 
     private void awaitSessionOf(String user) {
-        eventually(() -> assertThat(other.webSessions().ofUser(user)).hasSize(1));
+        eventually(() -> assertThat(other.webSessions("shop").ofUser(user)).hasSize(1));
     }
 
     @Test

@@ -8,7 +8,6 @@ import io.tenure.TenureBuilder;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.nio.file.Path;
-import java.security.Security;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
@@ -21,9 +20,6 @@ public final class Main {
 
     /** Runs until the input ends. */
     public static void main(String[] arguments) {
-        // By default, the JVM keeps the old address of a member for 30 s, which is longer than a session.
-        Security.setProperty("networkaddress.cache.ttl", "1");
-        Security.setProperty("networkaddress.cache.negative.ttl", "1");
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
             error.printStackTrace();
             Runtime.getRuntime().halt(1);

@@ -101,7 +101,7 @@ final class Recipes {
     }
 
     private WebSessions sessions(Command command) {
-        return command.has("namespace") ? tenure.webSessions(command.text("namespace")) : tenure.webSessions();
+        return tenure.webSessions(command.has("namespace") ? command.text("namespace") : "drivers");
     }
 
     private static WebContent newContent(Command command) {

@@ -36,7 +36,7 @@ public interface Codec<V> {
      * and all annotations. For those, pass your own JSON library to {@link #of}.
      */
     static <V> Codec<V> exact(Class<V> type) {
-        return new JsonCodec<>(JsonCodec.OnChange.REFUSE, type);
+        return new JsonCodec<>(type);
     }
 
     /**
@@ -44,20 +44,17 @@ public interface Codec<V> {
      * {@code Codec<List<Cart>> codec = Codec.exact(List.class, Cart.class)}.
      */
     static <V> Codec<V> exact(Type type, Type... arguments) {
-        return new JsonCodec<>(JsonCodec.OnChange.REFUSE, type, arguments);
+        return new JsonCodec<>(type, arguments);
     }
 
-    /**
-     * Like {@link #exact(Class)}, and with the same bytes, but it only logs a warning if a value would come back changed. It refuses a
-     * value that it cannot read back at all.
-     */
+    /** Another name for {@link #exact(Class)}. */
     static <V> Codec<V> json(Class<V> type) {
-        return new JsonCodec<>(JsonCodec.OnChange.WARN, type);
+        return exact(type);
     }
 
-    /** Like {@link #json(Class)}, for a generic type; see {@link #exact(Type, Type...)}. */
+    /** Another name for {@link #exact(Type, Type...)}. */
     static <V> Codec<V> json(Type type, Type... arguments) {
-        return new JsonCodec<>(JsonCodec.OnChange.WARN, type, arguments);
+        return exact(type, arguments);
     }
 
     /** Makes a codec of two functions, such as {@code Codec.of(Cart::toByteArray, Cart::parseFrom)}. */

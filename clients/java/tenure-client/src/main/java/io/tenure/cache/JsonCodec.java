@@ -10,21 +10,10 @@ import com.google.protobuf.ByteString;
 import io.tenure.internal.runtime.Arguments;
 import java.lang.reflect.Type;
 import java.util.Arrays;
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.logging.Logger;
 import org.jspecify.annotations.Nullable;
 
 /** Converts one type to JSON and back. Each codec has its own Gson, whose cache would otherwise keep the program's classes loaded. */
 final class JsonCodec<V> implements Codec<V> {
-    /** What to do with a value that would come back changed. */
-    enum OnChange { WARN, REFUSE }
-
-    /** Each warning appears once, even if the program creates a codec for each call. */
-    private static final Set<String> WARNINGS = ConcurrentHashMap.newKeySet();
-    /** Recursive types have any number of paths, and so of warnings. */
-    private static final int WARNINGS_MAX = 1000;
-
     private final Gson gson = JsonTypes.register(new GsonBuilder())
             .setStrictness(Strictness.STRICT)
             .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
@@ -33,11 +22,9 @@ final class JsonCodec<V> implements Codec<V> {
             .disableHtmlEscaping()
             .create();
     private final Type type;
-    private final OnChange onChange;
 
     @SuppressWarnings("CheckReturnValue") // getAdapter only checks the type here.
-    JsonCodec(OnChange onChange, Type base, Type... arguments) {
-        this.onChange = onChange;
+    JsonCodec(Type base, Type... arguments) {
         Arguments.present("type", base);
         Arrays.stream(Arguments.present("type arguments", arguments)).forEach(argument -> Arguments.present("type argument", argument));
         try {
@@ -63,22 +50,10 @@ final class JsonCodec<V> implements Codec<V> {
         byte[] bytes = write(Arguments.present("value", value));
         String change = Difference.between(value, readBack(bytes));
         if (change != null) {
-            String problem = "JSON changes this " + type.getTypeName() + ": " + change + "; declare the exact types, or use Codec.of";
-            if (onChange == OnChange.REFUSE) {
-                throw new CodecException(problem, null);
-            }
-            warnOnce("Codec.json drops data, which Codec.exact would refuse. " + problem);
+            throw new CodecException(
+                    "JSON changes this " + type.getTypeName() + ": " + change + "; declare the exact types, or use Codec.of", null);
         }
         return bytes;
-    }
-
-    private static void warnOnce(String warning) {
-        if (WARNINGS.size() >= WARNINGS_MAX) {
-            WARNINGS.clear();
-        }
-        if (WARNINGS.add(warning)) {
-            Logger.getLogger("io.tenure").warning(warning);
-        }
     }
 
     private V readBack(byte[] bytes) {

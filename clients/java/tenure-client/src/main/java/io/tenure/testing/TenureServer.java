@@ -4,7 +4,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.tenure.Tenure;
 import io.tenure.TenureException;
-import io.tenure.internal.net.Endpoint;
+import io.tenure.internal.net.Environment;
 import io.tenure.internal.runtime.Futures;
 import java.io.BufferedReader;
 import java.io.IOException;
@@ -25,6 +25,8 @@ import java.util.regex.Pattern;
 /**
  * A cluster of one member, on a free port of 127.0.0.1. It starts empty, and never outlives the JVM. It needs a POSIX shell, and the
  * program {@code tenure} on the PATH or in the variable {@code TENURE_BIN}.
+ *
+ * <p>While it runs, the clients of this JVM refuse calls to the endpoints in {@code TENURE_ENDPOINTS}, which may be a real cluster.
  */
 public final class TenureServer implements AutoCloseable {
     /** Passes signals to the server. It kills the server and deletes its data when its input ends, also if the JVM is killed. */
@@ -44,6 +46,7 @@ public final class TenureServer implements AutoCloseable {
     private TenureServer(Process supervisor, String endpoint) {
         this.supervisor = supervisor;
         this.endpoint = endpoint;
+        Environment.TEST_SERVERS.add(endpoint);
     }
 
     /** Starts a server, and waits until it is ready. The flags go to {@code tenure serve}. */
@@ -81,10 +84,10 @@ public final class TenureServer implements AutoCloseable {
     /**
      * Makes this server the default of clients that this JVM builds from now on, instead of {@code TENURE_ENDPOINTS}. For Spring
      * Boot, it also sets the system property {@code tenure.endpoints}. The default stays after {@link #close}, so that a late client
-     * fails instead of reaching a real cluster. Earlier clients and child processes keep their endpoints. Returns this server.
+     * fails instead of reaching a real cluster. Child processes keep their endpoints. Returns this server.
      */
     public TenureServer useAsDefault() {
-        Endpoint.testDefault = endpoint;
+        Environment.testDefault = endpoint;
         System.setProperty("tenure.endpoints", endpoint);
         return this;
     }
@@ -142,6 +145,7 @@ public final class TenureServer implements AutoCloseable {
     @Override
     public void close() {
         stop(supervisor);
+        Environment.TEST_SERVERS.remove(endpoint);
     }
 
     private static String program() {

@@ -9,21 +9,11 @@ public interface WebSessionStores {
      *
      * @param namespace names the application: 1 to 64 characters of {@code A-Za-z0-9._-}, starting with a letter or digit
      */
-    default WebSessions webSessions(String namespace) {
-        throw new UnsupportedOperationException(getClass().getName() + " does not implement namespaces");
-    }
+    WebSessions webSessions(String namespace);
 
     /**
      * Like {@link #webSessions(String)}, but new sessions end after a lifetime of at least 1 s, even if they are in use. The lifetime
      * starts again when a session without a user gets one.
      */
-    default WebSessions webSessions(String namespace, Duration lifetime) {
-        throw new UnsupportedOperationException(getClass().getName() + " does not implement namespaces");
-    }
-
-    /** Like {@link #webSessions(String)}, but shares its logins with all applications that have no namespace. The client warns once. */
-    WebSessions webSessions();
-
-    /** Like {@link #webSessions()}, with a {@linkplain #webSessions(String, Duration) lifetime}. */
-    WebSessions webSessions(Duration lifetime);
+    WebSessions webSessions(String namespace, Duration lifetime);
 }

@@ -51,7 +51,8 @@ class CodecTest {
         assertThat(order.work).containsEntry(LocalDate.of(2026, 1, 2), Duration.ofHours(1));
         assertThat(order.number).contains(7L);
         assertThat(codec.encode(order)).isEqualTo(json);
-        assertThat(codec.decode(codec.encode(new Order())).number).isEmpty();
+        order.number = Optional.empty();
+        assertThat(codec.decode(codec.encode(order)).number).isEmpty();
         Codec<List<Instant>> list = Codec.json(List.class, Instant.class);
         assertThat(list.decode(json("['1970-01-01T01:00:00+01:00']"))).containsExactly(Instant.EPOCH);
     }

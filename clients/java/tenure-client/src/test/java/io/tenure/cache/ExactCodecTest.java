@@ -1,28 +1,22 @@
 package io.tenure.cache;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import io.tenure.support.Logs;
 import java.math.BigDecimal;
 import java.sql.Timestamp;
 import java.time.Instant;
-import java.util.AbstractCollection;
 import java.util.AbstractList;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Collection;
 import java.util.Collections;
 import java.util.HashSet;
-import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
-import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 /** The codecs for JSON never change a value silently. */
@@ -109,31 +103,9 @@ class ExactCodecTest {
     }
 
     @Test
-    void jsonKeepsItsBytesAndWarnsOnce() {
-        try (Logs logs = Logs.capture()) {
-            for (int i = 0; i < 2; i++) {
-                assertThat(Codec.json(Payment.class).encode(new Refund())).asString(UTF_8).isEqualTo("{\"cents\":100}");
-            }
-            assertThat(logs.lines()).filteredOn(line -> line.contains("Refund")).singleElement().asString()
-                    .contains("WARNING", "Codec.exact").doesNotContain("secret");
-        }
-    }
-
-    @Test
-    void jsonStillWritesWhatItCannotCompare() {
-        Stream<String> rows = Stream.of("a");
-        Collection<String> readableOnce = new AbstractCollection<String>() {
-            @Override
-            public Iterator<String> iterator() {
-                return rows.iterator();
-            }
-
-            @Override
-            public int size() {
-                return 1;
-            }
-        };
-        assertThat(Codec.json(Collection.class, String.class).encode(readableOnce)).asString(UTF_8).isEqualTo("[\"a\"]");
+    void jsonRefusesWhatWouldComeBackChanged() {
+        assertThatThrownBy(() -> Codec.json(Payment.class).encode(new Refund())).isInstanceOf(CodecException.class)
+                .hasMessageContaining("Refund").hasMessageNotContaining("secret");
     }
 
     @Test

@@ -12,6 +12,7 @@ import io.tenure.PermissionException;
 import io.tenure.Tenure;
 import io.tenure.Txn;
 import io.tenure.UnavailableException;
+import io.tenure.internal.config.ConfigFile;
 import io.tenure.support.Auth;
 import io.tenure.support.Proxy;
 import io.tenure.support.SharedServer;
@@ -65,7 +66,7 @@ class ConfigSetTest extends SharedServer {
         Config config = tenure.config("gateway").read();
         assertThat(config.items().keySet()).containsExactly("z", "m", "x", "k", "a");
         assertThat(config.toJson()).isEqualTo(exported("gateway"));
-        assertThat(Files.readAllLines(file)).containsExactly(config.toJson());
+        assertThat(new ConfigFile(file, warning -> {}).load().toJson()).isEqualTo(config.toJson());
     }
 
     @Test
@@ -152,6 +153,22 @@ class ConfigSetTest extends SharedServer {
             proxy.restore();
             eventually(() -> assertThat(reader.latest().get("n")).isEqualTo(2L));
             assertThat(file).hasContent("{\"n\":2}");
+        }
+    }
+
+    @Test
+    void overridesEndInAnOutageAlsoAfterARestart(@TempDir Path directory) {
+        Path file = directory.resolve("saved.json");
+        tenure.config("ending").put("n", 1);
+        try (Proxy proxy = Proxy.to(server.endpoint());
+                Tenure cutOff = Tenure.builder().endpoints(proxy.endpoint()).requestTimeout(ofSeconds(2)).build()) {
+            ConfigReader reader = cutOff.config("ending").follow(file);
+            server.run("config", "set", "ending", "extra", "3", "--for", "1h");
+            server.run("config", "set", "ending", "n", "2", "--for", "3s");
+            eventually(() -> assertThat(reader.latest().toJson()).isEqualTo("{\"extra\":3,\"n\":2}"));
+            proxy.down();
+            eventually(() -> assertThat(reader.latest().toJson()).isEqualTo("{\"extra\":3,\"n\":1}"));
+            assertThat(cutOff.config("ending").follow(file).latest().toJson()).isEqualTo("{\"extra\":3,\"n\":1}");
         }
     }
 

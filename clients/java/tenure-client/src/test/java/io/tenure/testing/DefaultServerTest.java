@@ -1,5 +1,6 @@
 package io.tenure.testing;
 
+import static io.tenure.support.Refusals.assertInvalid;
 import static io.tenure.support.Waiting.TIMEOUT;
 import static org.assertj.core.api.Assertions.assertThat;
 
@@ -22,7 +23,14 @@ class DefaultServerTest {
     public static void main(String[] arguments) {
         // Programs may use this property for their own purposes.
         System.setProperty("tenure.endpoints", "not an endpoint");
-        Tenure.builder().build().close();
+        try (Tenure early = Tenure.builder().requestTimeout(TIMEOUT).build()) {
+            early.ping();
+            try (TenureServer server = TenureServer.start(); Tenure late = Tenure.builder().build()) {
+                assertInvalid(() -> early.put("key", "from the test"), "a test server runs");
+                server.run("put", "key", "for the test server");
+                assertInvalid(() -> late.put("key", "from the test"), "a test server runs");
+            }
+        }
         try (TenureServer server = TenureServer.start().useAsDefault(); Tenure client = Tenure.builder().requestTimeout(TIMEOUT).build()) {
             client.put("key", "from the test");
             System.out.println(server.run("get", "key"));

@@ -5,7 +5,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.tenure.KeyValue;
-import io.tenure.support.Logs;
 import io.tenure.support.SharedServer;
 import java.time.Duration;
 import java.util.Collections;
@@ -18,7 +17,7 @@ class NamespaceTest extends SharedServer {
         WebToken token = WebToken.random();
         WebSession session = tenure.webSessions("wiki").create(token, WebContent.of("admin"));
         WebSessionId id = session.id();
-        for (WebSessions foreign : new WebSessions[] {tenure.webSessions("wiki2"), tenure.webSessions()}) {
+        for (WebSessions foreign : new WebSessions[] {tenure.webSessions("wiki2"), tenure.webSessions("wik")}) {
             assertThat(foreign.resume(Collections.singletonList(token.secret()))).isNull();
             assertThat(foreign.ofUser("admin")).isEmpty();
             assertThatThrownBy(() -> foreign.change(id, old -> old)).isInstanceOf(WebSessionEndedException.class);
@@ -38,14 +37,6 @@ class NamespaceTest extends SharedServer {
         assertThat(tenure.webSessions(longest).ofUser("admin")).isEmpty();
         for (String name : new String[] {null, "", "a/b", ".a", "é", "a\n", longest + "a"}) {
             assertInvalid(() -> tenure.webSessions(name), "namespace");
-        }
-    }
-
-    @Test
-    void aStoreWithoutANamespaceWarns() {
-        try (Logs logs = Logs.capture()) {
-            other.webSessions();
-            logs.await("WARNING", "no namespace", "tenure.web-sessions.namespace");
         }
     }
 }

@@ -33,7 +33,7 @@ class WebSessionsTest extends SharedServer {
 
     @BeforeAll
     void openSessions() {
-        sessions = tenure.webSessions();
+        sessions = tenure.webSessions("shop");
     }
 
     private WebSession create(String user) {
@@ -54,11 +54,12 @@ class WebSessionsTest extends SharedServer {
 
     @Test
     void theProgramSharesSessionsButItsIdsAreNoCookies() {
-        String cookie = server.run("session", "create", "a/b%", "--idle", "1h").trim();
+        String cookie = server.run("session", "create", "--namespace=shop", "a/b%", "--idle", "1h").trim();
         WebSession session = sessions.resume(Collections.singletonList(cookie));
         assertThat(session.content()).isEqualTo(WebContent.of("a/b%").withIdle(Duration.ofHours(1)));
         WebSession own = sessions.create(WebToken.random(), WebContent.of("a/b%").with("cart", Arrays.asList("茶", 2)));
-        assertThat(server.run("session", "ls", "a/b%")).contains(session.id().toString(), own.id().toString(), "{\"cart\":[\"茶\",2]}");
+        assertThat(server.run("session", "ls", "--namespace=shop", "a/b%"))
+                .contains(session.id().toString(), own.id().toString(), "{\"cart\":[\"茶\",2]}");
         assertThat(sessions.ofUser("a/b%")).hasSize(2);
         assertThat(sessions.ofUser("a")).isEmpty();
         assertThat(sessions.resume(Collections.singletonList(own.id().toString()))).isNull();
@@ -68,7 +69,7 @@ class WebSessionsTest extends SharedServer {
     void zeroKeepsItsSign() {
         WebToken token = WebToken.random();
         WebSession session = sessions.create(token, WebContent.anonymous().with("n", Arrays.asList(-0.0, -0.0f, 0.0, 0)));
-        assertThat(tenure.get("/sessions/" + session.id()).text()).contains("[-0.0,-0.0,0.0,0]");
+        assertThat(tenure.get("/web-sessions/shop/sessions/" + session.id()).text()).contains("[-0.0,-0.0,0.0,0]");
         assertThat(sessions.resume(Collections.singletonList(token.secret())).content()).isEqualTo(session.content());
     }
 
@@ -84,7 +85,7 @@ class WebSessionsTest extends SharedServer {
     @Test
     void aMergeKeepsWhatOtherLanguagesHaveWritten() {
         WebSession session = create("");
-        String key = "/sessions/" + session.id();
+        String key = "/web-sessions/shop/sessions/" + session.id();
         String json = "{'user':'','idle_ms':1800000,'data':{'n':[18446744073709551615,1.0],'z':null,'m':{'a':1,'b':2}},'tower':{'x':[1]}}";
         tenure.grantDetached(LeaseSpec.ttl(Duration.ofHours(1)).key(key, json.replace('\'', '"')));
         sessions.change(session.id(), content -> content.merge(singletonMap("m", singletonMap("a", null))));
@@ -113,7 +114,7 @@ class WebSessionsTest extends SharedServer {
         assertInvalid(() -> sessions.create(WebToken.tryParse(token.secret()), session.content()), "WebToken.random()");
         sessions.touch(session);
         assertThat(sessions.end(token.id())).isFalse();
-        assertThat(tenure.list("/sessions-by-user/ended/")).isEmpty();
+        assertThat(tenure.list("/web-sessions/shop/sessions-by-user/ended/")).isEmpty();
     }
 
     @Test
@@ -122,7 +123,7 @@ class WebSessionsTest extends SharedServer {
         WebSession rotated = sessions.rotate(old.id(), WebToken.random());
         assertThat(sessions.get(old.id())).isNull();
         sessions.change(rotated.id(), content -> content.withUser("after"));
-        assertThat(tenure.list("/sessions-by-user/before/")).isEmpty();
+        assertThat(tenure.list("/web-sessions/shop/sessions-by-user/before/")).isEmpty();
         assertThat(sessions.ofUser("after")).extracting(WebSession::id).containsExactly(rotated.id());
     }
 
@@ -149,12 +150,12 @@ class WebSessionsTest extends SharedServer {
 
     @Test
     void otherIdleTimeoutsKeepTheLifetimeAndALoginRestartsIt() {
-        WebSessionId id = tenure.webSessions(Duration.ofHours(1)).create(WebToken.random(), WebContent.anonymous()).id();
+        WebSessionId id = tenure.webSessions("shop", Duration.ofHours(1)).create(WebToken.random(), WebContent.anonymous()).id();
         assertThat(leaseOf(sessions.change(id, content -> content.withIdle(Duration.ofMinutes(10)))).remaining())
                 .isLessThanOrEqualTo(Duration.ofMinutes(10));
         assertThat(leaseOf(sessions.change(id, content -> content.withIdle(Duration.ofDays(1)))).remaining())
                 .isBetween(Duration.ofMinutes(31), Duration.ofHours(1));
-        assertThat(leaseOf(tenure.webSessions(Duration.ofHours(3)).change(id, content -> content.withUser("late"))).remaining())
+        assertThat(leaseOf(tenure.webSessions("shop", Duration.ofHours(3)).change(id, content -> content.withUser("late"))).remaining())
                 .isBetween(Duration.ofHours(2), Duration.ofHours(3));
     }
 
@@ -162,7 +163,7 @@ class WebSessionsTest extends SharedServer {
     void sessionsEndWhenTheyAreIdleOrTooOld() {
         WebSession idle = sessions.create(WebToken.random(), WebContent.anonymous().withIdle(Duration.ofSeconds(1)));
         WebToken busy = WebToken.random();
-        tenure.webSessions(Duration.ofSeconds(1)).create(busy, WebContent.anonymous());
+        tenure.webSessions("shop", Duration.ofSeconds(1)).create(busy, WebContent.anonymous());
         await().atMost(TIMEOUT).until(() -> sessions.resume(Collections.singletonList(busy.secret())) == null);
         await().atMost(TIMEOUT).until(() -> sessions.get(idle.id()) == null);
     }
@@ -173,11 +174,11 @@ class WebSessionsTest extends SharedServer {
         WebSession closed;
         long touchedAt;
         try (Tenure other = builder(server).build()) {
-            closed = other.webSessions().create(WebToken.random(), WebContent.anonymous());
+            closed = other.webSessions("shop").create(WebToken.random(), WebContent.anonymous());
             await().atMost(TIMEOUT).until(() -> unusedFor(closed).getSeconds() >= 1);
             touchedAt = System.nanoTime();
             sessions.touch(timed);
-            other.webSessions().touch(closed);
+            other.webSessions("shop").touch(closed);
         }
         // The server rounds to milliseconds.
         Predicate<WebSession> isRenewed = session -> unusedFor(session).minusMillis(2).toNanos() <= System.nanoTime() - touchedAt;
@@ -198,17 +199,17 @@ class WebSessionsTest extends SharedServer {
         WebContent deep = WebContent.of("limits").with("deep", nested).with("text", "");
         assertInvalid(() -> deep.with("deeper", deep.data()), "127 levels");
         WebSessionId id = sessions.create(WebToken.random(), deep).id();
-        String text = String.join("", Collections.nCopies(65_536 - tenure.get("/sessions/" + id).value().length, "x"));
+        String text = String.join("", Collections.nCopies(65_536 - tenure.get("/web-sessions/shop/sessions/" + id).value().length, "x"));
         sessions.change(id, content -> content.with("text", text));
         assertInvalid(() -> sessions.change(id, content -> content.with("text", text + "x")), "the limit is 65536");
-        assertThat(server.run("session", "ls", "limits")).contains(id.toString());
+        assertThat(server.run("session", "ls", "--namespace=shop", "limits")).contains(id.toString());
     }
 
     @Test
     void badArgumentsAreRefused() {
         WebContent content = WebContent.anonymous();
         assertInvalid(() -> content.withIdle(Duration.ofMillis(999)), "1 s");
-        assertInvalid(() -> tenure.webSessions(Duration.ZERO), "lifetime");
+        assertInvalid(() -> tenure.webSessions("shop", Duration.ZERO), "lifetime");
         assertInvalid(() -> content.withUser(String.join("", Collections.nCopies(129, "é"))), "256 bytes");
         assertInvalid(() -> content.with("x", Double.NaN), "finite");
         assertInvalid(() -> content.with("x", "\ud800"), "Unicode");
@@ -222,17 +223,19 @@ class WebSessionsTest extends SharedServer {
     }
 
     @Test
-    void aDamagedSessionIsAnErrorAndCanBeEnded() {
-        WebSessionId id = WebToken.random().id();
-        tenure.grantDetached(LeaseSpec.ttl(Duration.ofHours(1)).key("/sessions/" + id, "{"));
+    void aDamagedSessionCountsAsMissingForItsVisitorAndCanBeEnded() {
+        WebToken token = WebToken.random();
+        WebSessionId id = token.id();
+        tenure.grantDetached(LeaseSpec.ttl(Duration.ofHours(1)).key("/web-sessions/shop/sessions/" + id, "{"));
         assertThatThrownBy(() -> sessions.get(id)).isExactlyInstanceOf(TenureException.class).hasMessageContaining("not a web session");
+        assertThat(sessions.resume(Collections.singletonList(token.secret()))).isNull();
         assertThat(sessions.end(id)).isTrue();
     }
 
     @Test
     void theRoleForSessionsIsEnoughAndFailuresAreNoLogouts() {
         try (TenureServer secured = TenureServer.start()) {
-            secured.run("role", "allow", "web", "--sessions");
+            secured.run("role", "allow", "web", "--session-namespace", "shop");
             secured.run("user", "add", "web:password", "--role", "web");
             secured.run("user", "add", "other:password");
             secured.run("user", "add", "root:password");
@@ -240,16 +243,16 @@ class WebSessionsTest extends SharedServer {
             WebToken token = WebToken.random();
             try (Tenure web = builder(secured).login("web", "password").build();
                     Tenure other = builder(secured).login("other", "password").build()) {
-                WebSessions store = web.webSessions(Duration.ofHours(1));
+                WebSessions store = web.webSessions("shop", Duration.ofHours(1));
                 store.rotate(store.create(WebToken.random(), WebContent.of("alice")).id(), token);
                 store.change(token.id(), content -> content.withIdle(Duration.ofMinutes(10)));
                 store.change(token.id(), content -> content.withIdle(Duration.ofMinutes(20)));
-                assertThatThrownBy(() -> other.webSessions().get(token.id())).isInstanceOf(PermissionException.class);
+                assertThatThrownBy(() -> other.webSessions("shop").get(token.id())).isInstanceOf(PermissionException.class);
                 assertThat(store.endAll("alice")).isEqualTo(1);
             }
             secured.pause();
             try (Tenure hasty = builder(secured).requestTimeout(Duration.ofMillis(200)).build()) {
-                assertThatThrownBy(() -> hasty.webSessions().get(token.id())).isInstanceOf(UnavailableException.class);
+                assertThatThrownBy(() -> hasty.webSessions("shop").get(token.id())).isInstanceOf(UnavailableException.class);
             }
         }
     }

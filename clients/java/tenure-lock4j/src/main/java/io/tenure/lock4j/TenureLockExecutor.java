@@ -7,6 +7,7 @@ import io.tenure.LockLostException;
 import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.ThreadLock;
+import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.runtime.Arguments;
 import java.time.Duration;
 import java.util.concurrent.TimeUnit;
@@ -41,7 +42,11 @@ public final class TenureLockExecutor implements LockExecutor<HeldLock> {
         ThreadLock lock = limited.asJavaLock();
         try {
             if (AnnotationInterceptor.isKeeping()) {
-                return limited.tryAcquire(Duration.ofMillis(Math.max(acquireTimeout, 0)));
+                HeldLock kept = limited.tryAcquire(Duration.ofMillis(Math.max(acquireTimeout, 0)));
+                if (kept != null) {
+                    AnnotatedWork.keepUntilLimit(kept);
+                }
+                return kept;
             }
             return lock.tryLock(acquireTimeout, TimeUnit.MILLISECONDS) ? lock.held() : null;
         } catch (InterruptedException e) {

@@ -58,7 +58,7 @@ final class Changes {
         return core.store.read(KeyRange.of(epochKey).range()).thenCompose(found -> {
             if (found.getKvsCount() == 0) {
                 RequestOp create = Ops.put(epochKey, ByteString.copyFromUtf8(UUID.randomUUID().toString()), 0);
-                return core.store.write(Ops.all(create).toBuilder().addCompare(Ops.modifiedAt(epochKey, 0)).build())
+                return core.store.commit(Ops.all(create).toBuilder().addCompare(Ops.modifiedAt(epochKey, 0)).build())
                         .thenCompose(created -> refresh());
             }
             long revision = found.getHeader().getRevision();
@@ -112,7 +112,7 @@ final class Changes {
         for (int i = 0; i < groups.size(); i++) {
             for (KeyValue guard : Ops.found(failed, i)) {
                 isGuarded = true;
-                core.store.write(Ops.all(Ops.put(stampKey(groups.get(i)), ByteString.EMPTY, 0), Ops.delete(KeyRange.of(guard.getKey())))
+                core.store.commit(Ops.all(Ops.put(stampKey(groups.get(i)), ByteString.EMPTY, 0), Ops.delete(KeyRange.of(guard.getKey())))
                         .toBuilder().addCompare(Ops.exists(guard.getKey()))
                         .addCompare(Ops.modifiedAt(key("writers/").concat(guard.getValue()), 0)).build());
             }

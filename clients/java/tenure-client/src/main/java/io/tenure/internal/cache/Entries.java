@@ -101,7 +101,7 @@ final class Entries {
     private CompletableFuture<TxnResponse> write(ByteString key, RequestOp op, TxnRequest rest) {
         TxnRequest txn = Ops.all(readLease(key), op).toBuilder().mergeFrom(rest).build();
         // A failed condition also invalidates the key, because the caller may have taken it from a cache.
-        return core.store.write(txn).whenComplete((done, error) -> mirrors.forEach(mirror -> mirror.invalidate(key))).thenApply(done -> {
+        return core.store.commit(txn).whenComplete((done, error) -> mirrors.forEach(mirror -> mirror.invalidate(key))).thenApply(done -> {
             if (done.getSucceeded() && !op.getRequestPut().getIgnoreLease()) {
                 for (KeyValue old : Ops.found(done, 0)) {
                     if (old.getLease() != op.getRequestPut().getLease() && EntryLeases.belongsTo(key, old.getLease())) {

@@ -103,7 +103,7 @@ final class Fill {
     private CompletableFuture<Void> fill() {
         return core.grants.grant(FILLER).thenCompose(filler -> {
             TxnRequest mark = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(key, 0)).addSuccess(Ops.put(key, MARK, filler.id)).build();
-            CompletableFuture<Void> over = core.store.write(mark)
+            CompletableFuture<Void> over = core.store.commit(mark)
                     .thenCompose(marked -> marked.getSucceeded() && !result.isDone() ? compute(marked.getHeader()) : Futures.done());
             // This deletes the mark, unless the value has replaced it.
             Futures.always(CompletableFuture.anyOf(over, result), () -> core.grants.release(filler, ""));

@@ -11,7 +11,6 @@ import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.leases.Core;
 import java.util.ArrayList;
 import java.util.Collections;
-import java.util.HashSet;
 import java.util.List;
 import java.util.NavigableMap;
 import java.util.concurrent.CompletableFuture;
@@ -22,14 +21,15 @@ import org.jspecify.annotations.Nullable;
 
 /** The content of a cache that keeps all keys of its prefix in memory. */
 final class WholeCopy implements Copy {
-    /** A copy up to this size is compared completely when its watch resumes. Of a larger one, only the count and the newest key are. */
-    private static final int COMPARED_BYTES_MAX = 64 << 10;
-
     private final Core core;
     private final KeyRange all;
     /** Hides transactions that are half applied. Readers are only optimistic, so the loop never waits for it. */
     private final StampedLock changes = new StampedLock();
     private volatile NavigableMap<ByteString, KeyValue> keys = index(Collections.emptyList());
+    /** That of the keys. */
+    private String historyId = "";
+    /** Says that a watch has started since the load. */
+    private boolean wasWatched;
 
     WholeCopy(Core core, KeyRange all) {
         this.core = core;
@@ -70,11 +70,18 @@ final class WholeCopy implements Copy {
 
     @Override
     public CompletableFuture<Supplier<ResponseHeader>> load() {
+        // The ID is read first, so that it cannot belong to newer data than the keys.
+        return core.store.historyId().thenCompose(this::load);
+    }
+
+    private CompletableFuture<Supplier<ResponseHeader>> load(String history) {
         // Indexing many keys on the loop would delay renewals.
         return core.store.load(all.range()).thenCompose(found -> core.loop.offload(() -> {
             NavigableMap<ByteString, KeyValue> loaded = index(found.getKvsList());
             return () -> {
                 keys = loaded;
+                historyId = history;
+                wasWatched = false;
                 return found.getHeader();
             };
         }));
@@ -103,19 +110,22 @@ final class WholeCopy implements Copy {
 
     @Override
     public CompletableFuture<Boolean> resume(long revision) {
-        List<KeyValue> own = find(all);
-        RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(isSmall(own) ? own.size() + 1 : 1)
-                .setSortTarget(RangeRequest.SortTarget.MOD).setSortOrder(RangeRequest.SortOrder.DESCEND);
-        return core.store.read(newest).thenCompose(
-                found -> core.loop.offload(() -> found.getCount() == own.size() && new HashSet<>(own).containsAll(found.getKvsList())));
+        boolean isResumed = wasWatched;
+        wasWatched = true;
+        if (historyId.isEmpty()) {
+            return isResumed ? completedFuture(false) : hasSameNewestKey(revision);
+        }
+        String own = historyId;
+        return hasSameNewestKey(revision).thenCombine(core.store.historyId(), (isSame, current) -> isSame && current.equals(own));
     }
 
-    private static boolean isSmall(List<KeyValue> kvs) {
-        long bytes = 0;
-        for (int i = 0; i < kvs.size() && bytes <= COMPARED_BYTES_MAX; i++) {
-            bytes += kvs.get(i).getSerializedSize();
-        }
-        return bytes <= COMPARED_BYTES_MAX;
+    /** A server that runs on an old copy of its directory keeps its history ID. So this compares the count and the newest key. */
+    private CompletableFuture<Boolean> hasSameNewestKey(long revision) {
+        List<KeyValue> own = find(all);
+        RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(1)
+                .setSortTarget(RangeRequest.SortTarget.MOD).setSortOrder(RangeRequest.SortOrder.DESCEND);
+        return core.store.read(newest).thenCompose(
+                found -> core.loop.offload(() -> found.getCount() == own.size() && own.containsAll(found.getKvsList())));
     }
 
     @Override

@@ -11,7 +11,6 @@ import com.google.protobuf.ByteString;
 import io.tenure.InvalidArgumentException;
 import io.tenure.NotFoundException;
 import io.tenure.PermissionException;
-import io.tenure.config.Config;
 import io.tenure.config.InvalidConfigException;
 import io.tenure.etcd.Compare;
 import io.tenure.etcd.KeyValue;
@@ -46,7 +45,7 @@ final class Chain {
     final TxnResponse response;
 
     /** Is null if the chain has a set that was not read. */
-    private final @Nullable Config config;
+    private @Nullable ConfigView config;
     /** When the values were last requested. */
     private long readAt;
 
@@ -57,7 +56,9 @@ final class Chain {
         sets.add(read.get(0));
         for (int i = 0; i < Math.min(read.size(), sets.size()) && read.get(i).equals(sets.get(i)); i++) {
             boolean keepsOrder = Ops.found(response, 2 * i).stream().anyMatch(kv -> Order.isKept(kv.getValue()));
-            layers.add(new Layer(parseLayer(i), keepsOrder, overridesPrefix(sets.get(i)), Ops.found(response, 2 * i + 1)));
+            JsonObject published = parseLayer(i);
+            List<ItemOverride> overrides = Overrides.parse(published, overridesPrefix(sets.get(i)), Ops.found(response, 2 * i + 1));
+            layers.add(new Layer(sets.get(i), published, keepsOrder, overrides));
         }
         config = layers.size() == sets.size() ? new ConfigView(layers, response.getHeader().getRevision()) : null;
     }
@@ -85,7 +86,14 @@ final class Chain {
         return Futures.recover(fetch(core, sets, false), PermissionException.class, error -> {
             throw new PermissionException("cannot read the set " + describe(sets) + ": " + error.getMessage());
         }).thenCompose(response -> Work.aside(core.loop, () -> new Chain(sets, response, sent)))
-                .thenCompose(chain -> chain.config == null ? read(core, chain.sets) : completedFuture(chain));
+                .thenCompose(chain -> chain.config == null ? read(core, chain.sets) : chain.readEnds(core));
+    }
+
+    private CompletableFuture<Chain> readEnds(Core core) {
+        return Overrides.readEnds(core, config()).thenApply(withEnds -> {
+            config = withEnds;
+            return this;
+        });
     }
 
     /** Reads the values again only if a key has changed, or the server's data may have been replaced. */
@@ -97,7 +105,7 @@ final class Chain {
                 return read(core, sets);
             }
             unchanged.accept(keys.getHeader());
-            return confirmValues(core);
+            return (config().nextEnd() <= Clock.now() ? readEnds(core) : completedFuture(this)).thenCompose(same -> confirmValues(core));
         });
         // The set may no longer extend the forbidden one.
         return Futures.recover(current, PermissionException.class, error -> read(core, sets.get(0)));
@@ -174,7 +182,7 @@ final class Chain {
         return sets.stream().map(Arguments::quote).collect(Collectors.joining(" extends "));
     }
 
-    Config config() {
+    ConfigView config() {
         return requireNonNull(config);
     }
 

@@ -4,8 +4,8 @@ import static io.tenure.internal.runtime.Arguments.quote;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.Objects.requireNonNull;
 
+import com.google.gson.JsonArray;
 import com.google.protobuf.ByteString;
-import io.tenure.config.Config;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.runtime.Clock;
 import java.io.FileOutputStream;
@@ -13,11 +13,16 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.List;
 import java.util.function.Consumer;
 
 /** The file in which a reader or the starter keeps the last version of a set. Its methods block, and are called one at a time. */
 public final class ConfigFile {
+    /** How much deeper a value is in the list of layers. */
+    private static final int LAYER_DEPTH = 4;
+
     private final Path path;
     private final Consumer<String> warn;
     private boolean hasWarned;
@@ -27,17 +32,30 @@ public final class ConfigFile {
         this.warn = warn;
     }
 
-    public Config load() throws IOException {
-        return new ConfigView(Json.parseObject(ByteString.copyFrom(Files.readAllBytes(path))), 0);
+    /** Leaves out the overrides that have ended. */
+    public ConfigView load() throws IOException {
+        ByteString content = ByteString.copyFrom(Files.readAllBytes(path));
+        String text = content.toStringUtf8();
+        if (!text.trim().startsWith("[")) {
+            return new ConfigView(Json.parseObject(content), 0);
+        }
+        List<Layer> layers = new ArrayList<>();
+        try {
+            JsonArray saved = Json.parse(text, Json.DEPTH_MAX + LAYER_DEPTH, false).getAsJsonArray().get(1).getAsJsonArray();
+            saved.forEach(layer -> layers.add(Layer.fromJson(layer.getAsJsonObject())));
+        } catch (RuntimeException e) {
+            throw new IOException("the file has no configuration set", e);
+        }
+        return new ConfigView(layers, 0).asOf(Clock.now());
     }
 
     long age() throws IOException {
         return Clock.fromMillis(Math.max(System.currentTimeMillis() - Files.getLastModifiedTime(path).toMillis(), 0));
     }
 
-    /** Writes the file unless it has these items. */
-    public void save(Config config) {
-        byte[] content = (config.toJson() + "\n").getBytes(UTF_8);
+    /** Writes the file unless it has this content. */
+    public void save(ConfigView config) {
+        byte[] content = (encode(config) + "\n").getBytes(UTF_8);
         try {
             if (!Files.exists(path)) {
                 replace(path, content);
@@ -53,6 +71,16 @@ public final class ConfigFile {
             }
             hasWarned = true;
         }
+    }
+
+    /** The layers tell what applies after an override has ended. */
+    private static String encode(ConfigView config) {
+        if (config.nextEnd() == Clock.FOREVER) {
+            return config.toJson();
+        }
+        JsonArray layers = new JsonArray();
+        config.layers.forEach(layer -> layers.add(layer.toJson()));
+        return "[" + config.toJson() + "," + layers + "]";
     }
 
     /** Only the owner can read a temporary file. */

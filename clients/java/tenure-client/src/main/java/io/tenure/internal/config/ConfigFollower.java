@@ -1,6 +1,7 @@
 package io.tenure.internal.config;
 
 import static io.tenure.internal.runtime.Arguments.quote;
+import static io.tenure.internal.runtime.Clock.SECOND;
 import static java.util.Objects.requireNonNull;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
@@ -24,8 +25,11 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
-/** Reads a configuration set again after each change of its keys, and keeps the last valid version. */
+/** Reads a configuration set again after each change, and keeps the last valid version. Its overrides end in an outage too. */
 final class ConfigFollower implements ConfigReader {
+    /** How long the cluster has to confirm that an override continues, because its lease was renewed. */
+    private static final long END_DELAY = SECOND;
+
     private final Core core;
     private final String set;
     private final @Nullable ConfigFile file;
@@ -33,6 +37,8 @@ final class ConfigFollower implements ConfigReader {
     private final Rounds rounds;
     private final Subscription closer;
     private @Nullable Chain chain;
+    /** Completes when the latest version is replaced, and ends its timers. */
+    private CompletableFuture<Void> replaced = Futures.done();
     private volatile @Nullable Config latest;
     private volatile @Nullable RuntimeException problem;
     /** When the last read was sent that returned the latest version. */
@@ -70,7 +76,7 @@ final class ConfigFollower implements ConfigReader {
                 throw error instanceof PermissionException ? new PermissionException(message) : new UnavailableException(message);
             }
         }).thenAccept(config -> {
-            latest = config;
+            show(config);
             failed(error);
         });
     }
@@ -85,19 +91,31 @@ final class ConfigFollower implements ConfigReader {
                 : old.refresh(core, header -> Chain.keyRanges(old.sets).forEach(keyRange -> rounds.wakeAtChange(keyRange, header)));
         return read.thenCompose(this::save).thenAccept(current -> {
             if (!observers.isClosed()) {
-                Config before = latest;
                 chain = current;
                 confirmedAt = sent;
                 problem = null;
-                latest = current.config();
-                if (before != null && !before.toJson().equals(current.config().toJson())) {
-                    observers.changed();
-                }
+                show(current.config());
             }
             if (!current.equals(old)) {
                 rounds.wake();
             }
         });
+    }
+
+    private void show(ConfigView config) {
+        Config before = latest;
+        latest = config;
+        if (before != null && !before.toJson().equals(config.toJson())) {
+            observers.changed();
+        }
+        replaced.complete(null);
+        replaced = new CompletableFuture<>();
+        long end = config.nextEnd();
+        if (end < Clock.FOREVER) {
+            long left = Math.max(end - Clock.now(), 0);
+            core.loop.unless(replaced, Math.max(left, END_DELAY / 2), rounds::wake);
+            core.loop.unless(replaced, left + END_DELAY, () -> show(config.asOf(Math.max(end, Clock.now() - END_DELAY))));
+        }
     }
 
     /** Runs before the program sees the version, so that it never restarts with an older one. */
@@ -148,6 +166,7 @@ final class ConfigFollower implements ConfigReader {
     public void close() {
         observers.close();
         core.loop.execute(() -> {
+            replaced.complete(null);
             rounds.close();
             closer.close();
         });

@@ -4,21 +4,23 @@ import static io.tenure.internal.runtime.Arguments.quote;
 
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
-import com.google.protobuf.ByteString;
 import io.tenure.InvalidArgumentException;
 import io.tenure.config.Config;
 import io.tenure.config.InvalidConfigException;
-import io.tenure.etcd.KeyValue;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Clock;
 import java.math.BigDecimal;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.BiPredicate;
 import java.util.function.Function;
-import java.util.function.Predicate;
+import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
 /** Implements the public {@link Config}: one immutable version of a configuration set. */
@@ -26,11 +28,12 @@ public final class ConfigView implements Config {
     /** Parsing a number takes quadratic time. */
     private static final int NUMBER_CHARS_MAX = 400;
 
+    /** Empty if the origin of the items is unknown, as in a saved file without overrides. */
+    final List<Layer> layers;
+
     private final JsonObject items;
     private final String json;
     private final long revision;
-    /** Empty if the origin of the items is unknown, as in a saved file. */
-    private final List<Layer> layers;
 
     /** The items keep their order, and must not change later. */
     ConfigView(JsonObject items, long revision) {
@@ -50,19 +53,41 @@ public final class ConfigView implements Config {
 
     /** Returns this version as it will be after all its overrides have ended. */
     public ConfigView withoutOverrides() {
-        return keepOverrides(override -> false);
+        return keepOverrides((set, override) -> false);
     }
 
     /** Returns this version without the overrides that a later one no longer has. The starter uses it if it refuses the later one. */
     public ConfigView withoutOverridesEndedIn(ConfigView later) {
-        Map<ByteString, ByteString> live = new HashMap<>();
-        later.layers.forEach(layer -> layer.overrides.forEach(override -> live.put(override.getKey(), override.getValue())));
-        return keepOverrides(override -> override.getValue().equals(live.get(override.getKey())));
+        Map<List<String>, JsonElement> live = new HashMap<>();
+        later.layers.forEach(layer -> layer.overrides.forEach(each -> live.put(Arrays.asList(layer.set, each.item), each.value)));
+        return keepOverrides((set, override) -> override.value.equals(live.get(Arrays.asList(set, override.item))));
     }
 
-    private ConfigView keepOverrides(Predicate<KeyValue> isKept) {
-        List<Layer> kept = layers.stream().map(layer -> layer.keepOverrides(isKept)).collect(Collectors.toList());
+    /** Returns this version without the overrides that have ended by this time. */
+    public ConfigView asOf(long time) {
+        return nextEnd() > time ? this : keepOverrides((set, override) -> override.end > time);
+    }
+
+    /** Returns when the first override ends, or {@link Clock#FOREVER}. */
+    public long nextEnd() {
+        return overrides().mapToLong(override -> override.end).min().orElse(Clock.FOREVER);
+    }
+
+    Stream<ItemOverride> overrides() {
+        return layers.stream().flatMap(layer -> layer.overrides.stream());
+    }
+
+    ConfigView withEnds(UnaryOperator<ItemOverride> addEnd) {
+        return new ConfigView(items, revision, mapLayers(layer -> layer.with(layer.overrides.stream().map(addEnd))));
+    }
+
+    private ConfigView keepOverrides(BiPredicate<String, ItemOverride> isKept) {
+        List<Layer> kept = mapLayers(layer -> layer.with(layer.overrides.stream().filter(override -> isKept.test(layer.set, override))));
         return kept.isEmpty() ? this : new ConfigView(kept, revision);
+    }
+
+    private List<Layer> mapLayers(UnaryOperator<Layer> change) {
+        return layers.stream().map(change).collect(Collectors.toList());
     }
 
     @Override

@@ -1,21 +1,31 @@
 package io.tenure.internal.config;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonPrimitive;
 import com.google.protobuf.ByteString;
 import io.tenure.InvalidArgumentException;
+import io.tenure.UnsupportedException;
 import io.tenure.etcd.KeyValue;
+import io.tenure.internal.leases.Core;
+import io.tenure.internal.leases.LeaseCalls;
 import io.tenure.internal.recipes.Json;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Futures;
+import io.tenure.v1.ListRequest;
 import java.math.BigDecimal;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
 
-/** Applies overrides to a configuration set. An override is a key on a lease, and replaces or adds one item until that lease ends. */
+/** Reads the overrides of a configuration set: their keys, and the ends of their leases. */
 final class Overrides {
     /** Begins the name of an empty key which says that an override creates its item. */
     private static final String NEW = ".new/";
@@ -24,8 +34,7 @@ final class Overrides {
 
     private Overrides() {}
 
-    /** Adds the items and overrides of one set to those that it inherits. */
-    static void addLayer(JsonObject all, JsonObject layer, ByteString prefix, List<KeyValue> keys) {
+    static List<ItemOverride> parse(JsonObject published, ByteString prefix, List<KeyValue> keys) {
         Map<String, Long> marks = new HashMap<>();
         Map<String, KeyValue> overrides = new LinkedHashMap<>();
         for (KeyValue kv : keys) {
@@ -36,17 +45,36 @@ final class Overrides {
                 overrides.put(name, kv);
             }
         }
+        JsonObject own = marks.isEmpty() ? published : published.deepCopy();
+        List<ItemOverride> parsed = new ArrayList<>();
         overrides.forEach((item, kv) -> {
-            if (Objects.equals(marks.get(item), kv.getLease()) && Items.find(layer, item).isEmpty()) {
-                layer.add(item, typed(kv.getValue().toStringUtf8()));
+            JsonElement value = typed(kv.getValue().toStringUtf8());
+            boolean isNew = Objects.equals(marks.get(item), kv.getLease()) && Items.find(own, item).isEmpty();
+            if (isNew) {
+                own.add(item, value);
             }
+            parsed.add(new ItemOverride(item, value, isNew, kv.getLease()));
         });
-        Items.merge(all, layer);
-        overrides.forEach((item, kv) -> {
-            if (!Items.find(all, item).isEmpty()) {
-                Items.put(all, item, typed(kv.getValue().toStringUtf8()));
-            }
-        });
+        return parsed;
+    }
+
+    /** Returns the same version with the ends of its overrides. etcd does not tell them. */
+    static CompletableFuture<ConfigView> readEnds(Core core, ConfigView config) {
+        List<Long> ids = config.overrides().map(each -> each.lease).filter(id -> id != 0).distinct().collect(Collectors.toList());
+        if (ids.isEmpty()) {
+            return completedFuture(config);
+        }
+        Map<Long, Long> remaining = new HashMap<>();
+        List<CompletableFuture<?>> reads = new ArrayList<>();
+        for (int from = 0; from < ids.size(); from += LeaseCalls.BATCH_MAX) {
+            ListRequest batch =
+                    ListRequest.newBuilder().addAllIds(ids.subList(from, Math.min(from + LeaseCalls.BATCH_MAX, ids.size()))).build();
+            reads.add(core.calls.list(batch)
+                    .thenAccept(found -> found.getLeasesList().forEach(lease -> remaining.put(lease.getId(), lease.getRemainingMs()))));
+        }
+        CompletableFuture<ConfigView> read = Futures.all(reads)
+                .thenApply(done -> config.withEnds(each -> each.lease == 0 ? each : each.endingIn(remaining.getOrDefault(each.lease, 0L))));
+        return Futures.recover(read, UnsupportedException.class, isEtcd -> completedFuture(config));
     }
 
     /** A value is a string if it is invalid JSON, sets an item twice, or is a number in an unusual form such as 1.10. */

@@ -98,7 +98,7 @@ final class Publication {
             result.complete(draft.newest);
         }
         return result.isDone() ? Futures.done() : checkParents(draft.parent)
-                .thenCompose(unchanged -> core.store.write(draft.txn.addAllCompare(unchanged).build())).thenAccept(response -> {
+                .thenCompose(unchanged -> core.store.commit(draft.txn.addAllCompare(unchanged).build())).thenAccept(response -> {
                     if (response.getSucceeded()) {
                         result.complete(draft.newest + 1);
                     }

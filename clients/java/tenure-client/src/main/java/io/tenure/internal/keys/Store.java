@@ -1,7 +1,11 @@
 package io.tenure.internal.keys;
 
+import static java.util.concurrent.CompletableFuture.completedFuture;
+
 import com.google.protobuf.ByteString;
 import io.tenure.CompactedException;
+import io.tenure.TenureException;
+import io.tenure.UnavailableException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.RangeResponse;
@@ -12,6 +16,8 @@ import io.tenure.internal.net.Cluster;
 import io.tenure.internal.net.Errors;
 import io.tenure.internal.net.Rpc;
 import io.tenure.internal.runtime.Futures;
+import io.tenure.v1.UpgradeStatusRequest;
+import io.tenure.v1.UpgradeStatusResponse;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
@@ -78,14 +84,19 @@ public final class Store {
         });
     }
 
-    /** Sends the write of a recipe, which survives a failover if the cluster keeps receipts. */
-    public CompletableFuture<TxnResponse> write(TxnRequest txn) {
+    /** A transaction that writes is applied at most once. It survives a failover if the cluster keeps receipts. */
+    public CompletableFuture<TxnResponse> commit(TxnRequest txn) {
+        if (!Ops.writes(txn)) {
+            return cluster.call(Rpc.TXN, txn);
+        }
         return cluster.onceWithId(
                 txn.getSerializedSize(), id -> connection -> connection.send(Rpc.TXN.withWriteId(id), txn, cluster.timeout));
     }
 
-    /** Sends a transaction once, unless it only reads. */
-    public CompletableFuture<TxnResponse> commit(TxnRequest txn) {
-        return Ops.writes(txn) ? cluster.once(Rpc.TXN, txn) : cluster.call(Rpc.TXN, txn);
+    /** The ID changes when the cluster's data is replaced. It is empty if the server does not tell it, as etcd. */
+    public CompletableFuture<String> historyId() {
+        return Futures.recover(
+                cluster.call(Rpc.UPGRADE_STATUS, UpgradeStatusRequest.getDefaultInstance()).thenApply(UpgradeStatusResponse::getHistoryId),
+                TenureException.class, error -> error instanceof UnavailableException ? Futures.failed(error) : completedFuture(""));
     }
 }

@@ -14,11 +14,13 @@ import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.BooleanSupplier;
 import java.util.function.LongSupplier;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /**
- * The work that the library runs under locks: leader loops and annotated methods. A client that closes stops this work first, so that it
- * does not hand a lock over while the work still runs. Any thread may use it.
+ * The work under a client's locks: leader loops, annotated methods, and whatever runs while the program holds a lock. A client that closes
+ * waits for this work first, so that it does not hand a lock over while the work still runs. Any thread may use it.
  */
 public final class RunningWork {
     /** The lock or lease whose callback the thread runs. */
@@ -28,6 +30,8 @@ public final class RunningWork {
     private final Condition changed = mutex.newCondition();
     /** Has a few entries for each held lock. */
     private final Set<Entry> entries = new HashSet<>();
+    /** The locks that the program has not released, each with the thread that has asked for it. Any thread may work under them. */
+    private final Set<Entry> holders = new HashSet<>();
     /** When the wait for the work ends. It is 0 until the client closes. */
     private volatile long deadline;
     private volatile boolean hasTimedOut;
@@ -41,7 +45,7 @@ public final class RunningWork {
      * @param stop tells the work to stop, and must not block
      */
     public Subscription add(Hold lock, HeldLease lease, boolean isLeader, Runnable stop) {
-        Entry entry = new Entry(lock, lease, isLeader, stop);
+        Entry entry = new Entry(Thread.currentThread(), lock, lease, isLeader, stop);
         Subscription removal = () -> remove(entry);
         mutex.lock();
         try {
@@ -59,10 +63,30 @@ public final class RunningWork {
         }
     }
 
+    /** Registers a lock that a thread has acquired. While the client closes, only threads with running work may acquire more. */
+    public Subscription addHolder(Hold lock, HeldLease lease, Thread thread) {
+        Entry holder = new Entry(thread, lock, lease, false, () -> {});
+        mutex.lock();
+        try {
+            if (isStopping() && (Clock.now() >= deadline || all().noneMatch(holder::isPartOf))) {
+                throw Loop.closedError();
+            }
+            holders.add(holder);
+            return () -> remove(holder);
+        } finally {
+            mutex.unlock();
+        }
+    }
+
+    private Stream<Entry> all() {
+        return Stream.concat(entries.stream(), holders.stream());
+    }
+
     private void remove(Entry entry) {
         mutex.lock();
         try {
             entries.remove(entry);
+            holders.remove(entry);
             changed.signalAll();
         } finally {
             mutex.unlock();
@@ -109,19 +133,28 @@ public final class RunningWork {
                 entries.stream().filter(entry -> !entry.thread.equals(Thread.currentThread())).forEach(Entry::tellToStop);
             }
             entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
+            forgetOwnHolders();
             changed.signalAll();
-            awaitEnd(() -> deadline);
+            awaitEnd(this::all, () -> deadline);
             deadline = Clock.now();
-            for (Entry entry : entries) {
+            all().forEach(entry -> {
                 entry.lock.letExpireAtClose();
                 entry.lease.hold.letExpireAtClose();
-            }
+            });
         } finally {
             mutex.unlock();
         }
     }
 
-    /** Tells only leaders to stop, and waits for all work. New work may still start. */
+    /** The locks that the caller of close has acquired itself are released. */
+    private void forgetOwnHolders() {
+        Set<Thread> callers = holders.stream().map(holder -> holder.thread).distinct()
+                .filter(thread -> thread.equals(Thread.currentThread()) || isExiting(thread)).collect(Collectors.toSet());
+        holders.removeIf(holder -> callers.contains(holder.thread));
+        holders.stream().filter(holder -> holder.lock.equals(CALLBACK_SOURCE.get())).forEach(holder -> holder.isAwaited = false);
+    }
+
+    /** Tells only leaders to stop, and waits for all declared work. New work may still start. */
     public void stopEarly(long timeout) {
         long end = Clock.now() + timeout;
         mutex.lock();
@@ -129,7 +162,7 @@ public final class RunningWork {
             earlyStopCount.incrementAndGet();
             entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
             entries.stream().filter(entry -> entry.isAwaited && entry.isLeader).forEach(Entry::tellToStop);
-            awaitEnd(() -> end);
+            awaitEnd(entries::stream, () -> end);
             entries.forEach(entry -> entry.isAwaited = false);
         } finally {
             mutex.unlock();
@@ -146,16 +179,16 @@ public final class RunningWork {
                 .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));
     }
 
-    private void awaitEnd(LongSupplier end) {
+    private void awaitEnd(Supplier<Stream<Entry>> work, LongSupplier end) {
         boolean wasInterrupted = false;
-        while (Clock.now() < end.getAsLong() && isAnyAwaited()) {
+        while (Clock.now() < end.getAsLong() && isAnyAwaited(work)) {
             try {
                 changed.awaitNanos(end.getAsLong() - Clock.now());
             } catch (InterruptedException e) {
                 wasInterrupted = true;
             }
         }
-        if (isAnyAwaited()) {
+        if (isAnyAwaited(work)) {
             hasTimedOut = true;
         }
         if (wasInterrupted) {
@@ -163,13 +196,13 @@ public final class RunningWork {
         }
     }
 
-    private boolean isAnyAwaited() {
-        List<Entry> callers = entries.stream().filter(entry -> !entry.isAwaited).collect(Collectors.toList());
-        return entries.stream().anyMatch(entry -> callers.stream().noneMatch(entry::isPartOf));
+    private boolean isAnyAwaited(Supplier<Stream<Entry>> work) {
+        List<Entry> callers = work.get().filter(entry -> !entry.isAwaited).collect(Collectors.toList());
+        return work.get().anyMatch(entry -> callers.stream().noneMatch(entry::isPartOf));
     }
 
     private static final class Entry {
-        final Thread thread = Thread.currentThread();
+        final Thread thread;
         final Hold lock;
         final HeldLease lease;
         final boolean isLeader;
@@ -177,7 +210,8 @@ public final class RunningWork {
         boolean isAwaited = true;
         boolean wasTold;
 
-        Entry(Hold lock, HeldLease lease, boolean isLeader, Runnable stop) {
+        Entry(Thread thread, Hold lock, HeldLease lease, boolean isLeader, Runnable stop) {
+            this.thread = thread;
             this.lock = lock;
             this.lease = lease;
             this.isLeader = isLeader;

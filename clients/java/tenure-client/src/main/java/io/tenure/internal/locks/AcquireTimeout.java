@@ -1,7 +1,9 @@
 package io.tenure.internal.locks;
 
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
+import static io.tenure.internal.runtime.Clock.SECOND;
 
+import io.tenure.Metric;
 import io.tenure.UnavailableException;
 import io.tenure.internal.net.Cluster;
 import io.tenure.internal.net.Errors;
@@ -13,8 +15,8 @@ import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
- * Decides when a lock call gives up. Its timeout ends only the wait for other holders. As long as nobody is known to hold the lock, the
- * call may take the request timeout.
+ * Decides when a lock call gives up. Its timeout ends the wait for other holders. As long as nobody is known to hold the lock, the call
+ * gives the cluster at least a second to answer. A try, and the call of a JVM that has yet to connect, get the request timeout.
  */
 final class AcquireTimeout {
     /** Completes with the error for the caller. */
@@ -31,10 +33,12 @@ final class AcquireTimeout {
         cancelled.thenRun(() -> exhausted.complete(new CancellationException()));
         isOver = timeout == 0;
         if (timeout < Clock.FOREVER) {
+            boolean isPatient = timeout == 0 || loop.count(Metric.CONNECTIONS_OPENED, 0) == 0;
+            // The error of a request that times out comes a little earlier, and names the cause.
+            long answerWait = (isPatient ? cluster.timeout : Math.min(SECOND, cluster.timeout)) + 100 * MILLISECOND;
             loop.unless(call, timeout, () -> {
                 stopWaiting();
-                // The error of the first request comes a little earlier, and names the cause.
-                loop.unless(call, cluster.timeout + 100 * MILLISECOND - timeout, () -> exhausted.complete(outage != null ? outage
+                loop.unless(call, answerWait - timeout, () -> exhausted.complete(outage != null ? outage
                         : new UnavailableException("the cluster did not answer in time; check that a majority of the members runs")));
             });
         }

@@ -5,8 +5,10 @@ import static java.util.Objects.requireNonNull;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import com.google.protobuf.ByteString;
+import io.tenure.ClosedException;
 import io.tenure.Loss;
 import io.tenure.PermissionException;
+import io.tenure.Subscription;
 import io.tenure.UnavailableException;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.HeldLease;
@@ -32,6 +34,8 @@ final class Acquisition {
     final CompletableFuture<Void> leaving = new CompletableFuture<>();
     /** When a lock with a limit is lost. */
     volatile long expiresAt;
+    /** Makes a closing client wait for the holder. */
+    volatile Subscription holder = () -> {};
 
     private final LocalQueues.QueueSlot slot;
     private @Nullable Claim claim;
@@ -84,6 +88,18 @@ final class Acquisition {
         }), holds);
         return Futures.recover(holds.thenApply(done -> this), RuntimeException.class,
                 error -> core.loop.atMost(CLEANUP_WAIT_MAX, leave()).thenCompose(done -> Futures.failed(error)));
+    }
+
+    /** Gives the held lock to the thread that has asked for it, unless the client is closing. */
+    Acquisition handTo(Thread thread) {
+        try {
+            holder = core.work.addHolder(hold, claim().owner, thread);
+        } catch (ClosedException e) {
+            leave();
+            throw e;
+        }
+        hold.ended.thenRun(holder::close);
+        return this;
     }
 
     private void noteContenders(AcquireTimeout acquireTimeout) {

@@ -31,6 +31,11 @@ public final class AnnotatedWork {
         return held.reenter();
     }
 
+    /** Declares that the lock stays held without work, until its limit. A closing client then waits only for the declared work. */
+    public static void keepUntilLimit(HeldLock held) {
+        CombinedLock.partsOf(held).forEach(part -> part.acquisition.holder.close());
+    }
+
     /** Locks with a handle that another thread got from this view. The calling thread must hold none of the names. */
     public static void adopt(ThreadLock lock, HeldLock held) {
         ((JavaLock) lock).adopt(CombinedLock.partsOf(held));

@@ -134,7 +134,7 @@ final class Claim {
             return enter(permits, false);
         }
         wasTurnedAway = entries.sentCount() == 1;
-        throw Queues.blockedBy(blocked.name, blocked.blockers.get(0));
+        throw Errors.heldBy("someone else", blocked.name);
     }
 
     private boolean isAsEntered(KeyValue kv, long revision) {
@@ -156,7 +156,7 @@ final class Claim {
                 .orElse(completedFuture(known)));
     }
 
-    /** The nearest key of each queue is enough, unless it belongs to another lock, or can hold the lock together with this claim. */
+    /** The nearest key of each queue is enough, unless it is no claim, or can hold the lock together with this claim. */
     private CompletableFuture<QueuePosition> positionFromLatest(TxnResponse response) {
         QueuePosition blocked = firstBlocker(response);
         if (blocked != null) {
@@ -232,7 +232,7 @@ final class Claim {
         return new QueuePosition(response.getHeader().getRevision(), spec.name(), Collections.emptyList());
     }
 
-    /** Loses the hold when one of the keys is deleted. */
+    /** Loses the hold when one of the keys is deleted, or overwritten without its lease. */
     void guard() {
         core.loop.unless(hold.ended, GUARD_DELAY, () -> guardAfter(token));
     }
@@ -241,7 +241,7 @@ final class Claim {
         CompletableFuture<Void> suspicious = new CompletableFuture<>();
         for (ByteString key : keys) {
             core.watches.signal(KeyRange.of(key), owner.clusterId, revision, event -> {
-                if (event.getType() == Event.EventType.DELETE) {
+                if (event.getType() == Event.EventType.DELETE || event.getKv().getLease() != owner.id) {
                     lose();
                 }
                 return false;

@@ -106,7 +106,8 @@ final class JavaLock implements ThreadLock {
     }
 
     private CompletableFuture<Optional<LockHandle>> submit(Function<CompletableFuture<Void>, CompletableFuture<Acquisition>> call) {
-        return loop.submit(cancelled -> call.apply(cancelled).thenApply(acquisition -> Optional.of(new LockHandle(acquisition))),
+        Thread caller = Thread.currentThread();
+        return loop.submit(cancelled -> call.apply(cancelled).thenApply(held -> Optional.of(new LockHandle(held.handTo(caller)))),
                 unseen -> unseen.ifPresent(LockHandle::discard));
     }
 

@@ -65,6 +65,6 @@ final class LeadershipHandle extends LockHandle implements Leadership {
 
     private CompletableFuture<Void> write(RequestOp... ops) {
         check();
-        return Futures.withoutValue(claim.commit(Ops.all(ops), claim.core.store::write));
+        return Futures.withoutValue(claim.commit(Ops.all(ops)));
     }
 }

@@ -37,8 +37,9 @@ public final class NamedElection implements Election {
     @Override
     public CompletableFuture<Leadership> campaignAsync(String value) {
         LockSpec spec = new LockSpec(name, Arguments.claimValue(value));
-        return core.loop.submit(
-                cancelled -> LockCall.run(sessions, spec, Clock.FOREVER, cancelled).thenApply(LeadershipHandle::new), LockHandle::discard);
+        Thread caller = Thread.currentThread();
+        return core.loop.submit(cancelled -> LockCall.run(sessions, spec, Clock.FOREVER, cancelled)
+                .thenApply(held -> new LeadershipHandle(held.handTo(caller))), LockHandle::discard);
     }
 
     @Override

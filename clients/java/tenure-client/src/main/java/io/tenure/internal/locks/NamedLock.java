@@ -16,6 +16,7 @@ import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /** Implements the public {@link DistributedLock}. It only stores options, and starts a {@link LockCall} for each acquisition. */
@@ -69,7 +70,7 @@ public final class NamedLock implements DistributedLock {
         spec.validate();
         long nanos = Arguments.nanos("timeout", timeout);
         CompletableFuture<HeldLock> reentry = reenterInTask(nanos);
-        return reentry != null ? reentry : loop.submit(cancelled -> call(nanos, cancelled), LockHandle::discard);
+        return reentry != null ? reentry : loop.submit(call(nanos), LockHandle::discard);
     }
 
     @Override
@@ -77,7 +78,7 @@ public final class NamedLock implements DistributedLock {
         spec.validate();
         long nanos = Arguments.nanos("timeout", timeout);
         CompletableFuture<HeldLock> reentry = reenterInTask(nanos);
-        return reentry != null ? nullIfHeld(reentry) : loop.submit(cancelled -> nullIfHeld(call(nanos, cancelled)), LockHandle::discard);
+        return reentry != null ? nullIfHeld(reentry) : loop.submit(call(nanos).andThen(NamedLock::nullIfHeld), LockHandle::discard);
     }
 
     private static CompletableFuture<@Nullable HeldLock> nullIfHeld(CompletableFuture<HeldLock> call) {
@@ -93,8 +94,9 @@ public final class NamedLock implements DistributedLock {
         }
     }
 
-    private CompletableFuture<HeldLock> call(long timeout, CompletableFuture<Void> cancelled) {
-        return LockCall.run(sessions, spec, timeout, cancelled).thenApply(LockHandle::new);
+    private Function<CompletableFuture<Void>, CompletableFuture<HeldLock>> call(long timeout) {
+        Thread caller = Thread.currentThread();
+        return cancelled -> LockCall.run(sessions, spec, timeout, cancelled).thenApply(held -> new LockHandle(held.handTo(caller)));
     }
 
     @Override
@@ -112,7 +114,7 @@ public final class NamedLock implements DistributedLock {
         Arguments.require(!spec.isEphemeral, "an ephemeral semaphore cannot be resized, because it stores no number of permits");
         ByteString number = Queues.number(spec.permits(permits).permits);
         RequestOp[] puts = spec.names.stream().map(name -> Ops.put(name, number, 0)).toArray(RequestOp[]::new);
-        return loop.submit(() -> Futures.withoutValue(sessions.core.store.write(Ops.all(puts))));
+        return loop.submit(() -> Futures.withoutValue(sessions.core.store.commit(Ops.all(puts))));
     }
 
     @Override

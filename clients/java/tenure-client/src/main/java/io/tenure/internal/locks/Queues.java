@@ -1,15 +1,12 @@
 package io.tenure.internal.locks;
 
 import com.google.protobuf.ByteString;
-import io.tenure.LockTimeoutException;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.RangeRequest;
 import io.tenure.etcd.RangeResponse;
 import io.tenure.etcd.RequestOp;
 import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
-import io.tenure.internal.net.Errors;
-import io.tenure.internal.runtime.Arguments;
 import java.util.Comparator;
 import java.util.List;
 import java.util.regex.Pattern;
@@ -51,13 +48,12 @@ final class Queues {
         return name.concat(ByteString.copyFromUtf8(suffix));
     }
 
-    /** Is false for those keys below the name that belong to locks with longer names. */
+    /** Is false for data below the name, and for the claims on longer names. The elections of Node's etcd3 write the ID in decimal. */
     static boolean isClaim(ByteString name, KeyValue kv) {
         String rest = kv.getKey().substring(name.size() + 1).toStringUtf8();
-        if (rest.indexOf('/') >= 0 || rest.indexOf(0) >= 0) {
-            return RW_MUTEX_KEY.matcher(rest).matches();
-        }
-        return kv.getLease() != 0 || !NUMBER.matcher(kv.getValue().toStringUtf8()).matches();
+        long lease = kv.getLease();
+        return lease != 0
+                && (rest.equals(Long.toString(lease, 16)) || rest.equals(Long.toString(lease)) || RW_MUTEX_KEY.matcher(rest).matches());
     }
 
     /** Returns the claims among these keys, in the order of the queue. */
@@ -80,13 +76,5 @@ final class Queues {
 
     static ByteString number(long number) {
         return ByteString.copyFromUtf8(Long.toString(number));
-    }
-
-    static LockTimeoutException blockedBy(ByteString name, KeyValue claim) {
-        if (claim.getLease() == 0) {
-            return new LockTimeoutException("the key " + Arguments.quote(claim.getKey()) + " has no lease, and blocks the lock "
-                    + Arguments.quote(name) + " forever; give the lock a name with no data below it");
-        }
-        return Errors.heldBy("someone else", name);
     }
 }

@@ -63,7 +63,7 @@ final class Wait {
                 take();
                 return;
             }
-            acquireTimeout.blocked(() -> Queues.blockedBy(position.name, position.blockers.get(0)));
+            acquireTimeout.blocked(() -> Errors.heldBy("someone else", position.name));
             claim.hold.check();
             proceed(yieldToSuccessor(position).thenCompose(stays -> readPositionAgain(position)));
         }, holds::completeExceptionally);

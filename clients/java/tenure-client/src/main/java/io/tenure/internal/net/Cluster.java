@@ -3,7 +3,6 @@ package io.tenure.internal.net;
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static io.tenure.internal.runtime.Clock.SECOND;
 
-import com.google.protobuf.MessageLite;
 import io.tenure.UnavailableException;
 import io.tenure.etcd.AuthenticateRequest;
 import io.tenure.etcd.AuthenticateResponse;
@@ -117,15 +116,10 @@ public final class Cluster {
         return result;
     }
 
-    /** Sends a write, and repeats it only if it was certainly not applied. */
-    public <Q extends MessageLite, R> CompletableFuture<R> once(Rpc<Q, R> rpc, Q request) {
-        Attempt<R> attempt = connection -> connection.send(rpc, request, timeout);
-        return limiterFor(request.getSerializedSize()).pass(left -> sendOnce(Clock.now() + left, attempt));
-    }
-
-    /** Sends a write that survives a failover. If the member keeps no receipts, the ID is empty, and this works like {@link #once}. */
+    /** Sends a write that survives a failover. If the member keeps no receipts, the ID is empty, and the write is sent only once. */
     public <T> CompletableFuture<T> onceWithId(int bytes, Function<String, Attempt<T>> withId) {
-        return limiterFor(bytes).pass(left -> writeIds.send(Clock.now() + left, Clock.FOREVER, false, withId));
+        Limiter queue = bytes > LARGE_WRITE_BYTES ? largeWrites : limiter;
+        return queue.pass(left -> writeIds.send(Clock.now() + left, Clock.FOREVER, false, withId));
     }
 
     /** Like {@link #call}, but late attempts do nothing, unless the ID is empty. */
@@ -133,10 +127,7 @@ public final class Cluster {
         return limiter.pass(left -> writeIds.send(Clock.now() + left, usefulFor, true, withId));
     }
 
-    private Limiter limiterFor(int bytes) {
-        return bytes > LARGE_WRITE_BYTES ? largeWrites : limiter;
-    }
-
+    /** Repeats a write only if it was certainly not applied. */
     <T> CompletableFuture<T> sendOnce(long end, Attempt<T> attempt) {
         return loop.retry(() -> connectionForWrite(end - Clock.now()).thenCompose(connection -> write(connection, attempt)),
                 error -> error instanceof Errors.Declined && Clock.now() < end);

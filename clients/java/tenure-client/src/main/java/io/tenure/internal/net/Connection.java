@@ -37,6 +37,8 @@ public final class Connection {
     private static final int STREAM_BYTES_MAX = 512 << 10;
     /** gRPC adds these to each message. */
     private static final int PREFIX_BYTES = 5;
+    /** A proxy for HTTP/2 does not pass this setting on, so it shows the server that none is in between. See {@link TxnStreams}. */
+    private static final int DIRECT_HEADER_LIST_BYTES = 65_521;
     private static final ListRequest PROBE = ListRequest.newBuilder().addIds(Long.MAX_VALUE).build();
     private static final RangeRequest ETCD_PROBE = RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8("health")).build();
 
@@ -80,6 +82,7 @@ public final class Connection {
                 // With a fixed window, gRPC sends no pings to measure the bandwidth.
                 .flowControlWindow(4 << 20)
                 .maxInboundMessageSize(Integer.MAX_VALUE)
+                .maxInboundMetadataSize(DIRECT_HEADER_LIST_BYTES)
                 .userAgent("tenure-java (" + Program.name() + ")");
         channel = (endpoint.tls == null ? builder.usePlaintext() : builder.sslContext(endpoint.tls.context(loop.log))).build();
     }
@@ -194,7 +197,7 @@ public final class Connection {
         private void countAnswer() {
             heardAt = Clock.now();
             // A member whose disk hangs still reports its status.
-            if (!rpc.equals(Receipts.STATUS)) {
+            if (!rpc.equals(Receipts.STATUS) && !rpc.equals(Rpc.UPGRADE_STATUS)) {
                 answerCount++;
                 answeredUpTo = Math.max(answeredUpTo, requireNonNull(latest).sentAt);
             }

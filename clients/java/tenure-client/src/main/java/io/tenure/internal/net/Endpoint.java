@@ -18,27 +18,32 @@ import org.jspecify.annotations.Nullable;
 public final class Endpoint {
     private static final Pattern FORM = Pattern.compile("(?i)(?:(https?)://)?([\\w.-]+|\\[[0-9a-f:.]+]):([0-9]{1,5})/?");
 
-    /** The endpoint of a test server that replaces {@code TENURE_ENDPOINTS}. */
-    public static volatile @Nullable String testDefault;
-
+    /** As the user has written it. */
+    final String text;
     final String host;
     final int port;
     final @Nullable Tls tls;
 
-    private Endpoint(String host, int port, @Nullable Tls tls) {
+    private Endpoint(String text, String host, int port, @Nullable Tls tls) {
+        this.text = text;
         this.host = host;
         this.port = port;
         this.tls = tls;
     }
 
     /** Parses a list that is separated by commas or spaces. */
-    public static List<Endpoint> parseAll(@Nullable String list, Tls.Sources sources) {
-        Set<String> texts = new LinkedHashSet<>(Arrays.asList((list == null ? "" : list).split("[,\\s]+")));
-        texts.remove("");
+    public static List<Endpoint> parseAll(String list, Tls.Sources sources) {
+        Set<String> texts = split(list);
         Arguments.require(!texts.isEmpty(), "set at least one endpoint, such as 127.0.0.1:2379, in the program or in TENURE_ENDPOINTS");
         boolean usesTls = sources.isSet() || texts.stream().anyMatch(text -> text.regionMatches(true, 0, "https://", 0, 8));
         Tls tls = usesTls ? new Tls(sources) : null;
         return texts.stream().map(text -> parse(text, tls)).collect(Collectors.toList());
+    }
+
+    static Set<String> split(String list) {
+        Set<String> texts = new LinkedHashSet<>(Arrays.asList(list.split("[,\\s]+")));
+        texts.remove("");
+        return texts;
     }
 
     private static Endpoint parse(String text, @Nullable Tls tls) {
@@ -49,11 +54,14 @@ public final class Endpoint {
                 "an endpoint needs a host and a port, such as db-1:2379, not " + Arguments.quote(text));
         boolean isPlain = "http".equalsIgnoreCase(parts.group(1));
         Arguments.require(tls == null || !isPlain, "the endpoint " + text + " has no TLS, but other settings ask for it; use https://");
-        return new Endpoint(parts.group(2), port, tls);
+        return new Endpoint(text, parts.group(2), port, tls);
     }
 
-    /** Blocks. Successive attempts take turns with the addresses of the name. */
+    /** Blocks. Each further attempt looks the name up again, and takes its next address. */
     InetSocketAddress resolve(int attempt) {
+        if (attempt > 0) {
+            NameCache.forget(host);
+        }
         try {
             InetAddress[] addresses = InetAddress.getAllByName(host);
             // Without the name, because gRPC refuses those with an underscore here.

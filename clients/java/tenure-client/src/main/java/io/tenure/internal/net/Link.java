@@ -61,6 +61,10 @@ final class Link {
 
     /** Returns an established connection. So a request that has not got one was certainly not sent. */
     CompletableFuture<Connection> connect() {
+        RuntimeException refusal = Environment.refusal(endpoint);
+        if (refusal != null) {
+            return Futures.failed(refusal);
+        }
         Connection connection = established();
         if (connection != null) {
             return completedFuture(connection);

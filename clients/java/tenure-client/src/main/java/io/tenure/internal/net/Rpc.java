@@ -11,6 +11,8 @@ import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
 import io.tenure.v1.ListRequest;
 import io.tenure.v1.ListResponse;
+import io.tenure.v1.UpgradeStatusRequest;
+import io.tenure.v1.UpgradeStatusResponse;
 
 /** A method of the server, with the types of its request and response. */
 public final class Rpc<Q, R> {
@@ -20,6 +22,8 @@ public final class Rpc<Q, R> {
             unary("etcdserverpb.KV/Txn", TxnRequest.getDefaultInstance(), TxnResponse.getDefaultInstance());
     public static final Rpc<ListRequest, ListResponse> LIST =
             unary("tenure.v1.Leases/List", ListRequest.getDefaultInstance(), ListResponse.getDefaultInstance());
+    public static final Rpc<UpgradeStatusRequest, UpgradeStatusResponse> UPGRADE_STATUS =
+            unary("tenure.v1.Upgrades/Status", UpgradeStatusRequest.getDefaultInstance(), UpgradeStatusResponse.getDefaultInstance());
 
     final MethodDescriptor<Q, R> method;
     final CallOptions options;

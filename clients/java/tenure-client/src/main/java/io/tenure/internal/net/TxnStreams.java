@@ -13,7 +13,7 @@ import java.util.concurrent.CompletableFuture;
 
 /**
  * Sends the small transactions of a connection on open streams, which cost less than calls. At first and after an error, it uses calls
- * until a probe succeeds. etcd and older servers lack the method, and a proxy without a route for it can return any error, or nothing.
+ * until a probe succeeds. etcd lacks the method. Behind a proxy, the server refuses it, or the proxy returns any error, or nothing.
  */
 public final class TxnStreams {
     private static final Rpc<RunRequest, TxnResponse> RUN =

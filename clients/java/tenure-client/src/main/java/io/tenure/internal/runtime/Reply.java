@@ -3,6 +3,9 @@ package io.tenure.internal.runtime;
 import io.tenure.UnknownOutcomeException;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
@@ -105,6 +108,19 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
     Reply<T> endWithStages() {
         stageCount = new AtomicInteger();
         return this;
+    }
+
+    /** After a timeout, the caller would never close what the call acquires. */
+    @Override
+    public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+        try {
+            return super.get(timeout, unit);
+        } catch (TimeoutException e) {
+            if (stageCount == null || cancel(false)) {
+                throw e;
+            }
+            return get();
+        }
     }
 
     /** Overrides the method that creates each stage since Java 9. */

@@ -133,7 +133,7 @@ final class Registrar {
     }
 
     private CompletableFuture<TxnResponse> swap(KeyValue key, RequestOp change) {
-        return core.store.write(Ops.all(change).toBuilder().addCompare(Ops.modifiedAt(keyRange.key, key.getModRevision())).build());
+        return core.store.commit(Ops.all(change).toBuilder().addCompare(Ops.modifiedAt(keyRange.key, key.getModRevision())).build());
     }
 
     /** Other programs may attach more keys to a lease. After an error, the lease expires when its process has ended. */

@@ -8,7 +8,7 @@ import java.util.stream.Stream;
 
 /**
  * Further names by which a web session can be ended, such as the ID of its login at an OpenID provider. The starter for Spring Boot lists
- * them in the session's data, and a store with a namespace keeps a key for each of them on the session's lease.
+ * them in the session's data, and the store keeps a key for each of them on the session's lease.
  */
 public final class Aliases {
     /** The entry of the data that has the list. */

@@ -94,9 +94,7 @@ final class Document implements WebSession {
         if (!content.user().isEmpty()) {
             entries.put(namespace.userIndex(content.user()).concat(suffix), ByteString.EMPTY);
         }
-        if (namespace.hasAliases()) {
-            Aliases.of(content).forEach(alias -> entries.put(namespace.aliasIndex(alias).concat(suffix), ByteString.EMPTY));
-        }
+        Aliases.of(content).forEach(alias -> entries.put(namespace.aliasIndex(alias).concat(suffix), ByteString.EMPTY));
         return entries;
     }
 

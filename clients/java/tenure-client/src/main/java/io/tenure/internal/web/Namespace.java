@@ -7,21 +7,14 @@ import java.util.regex.Pattern;
 
 /** Names the keys of the web sessions of one application. */
 final class Namespace {
-    /** The keys that all programs without a namespace share. */
-    static final Namespace NONE = new Namespace("");
-
     private static final Pattern NAME = Pattern.compile("[A-Za-z0-9][A-Za-z0-9._-]{0,63}");
 
     private final String root;
 
-    private Namespace(String root) {
-        this.root = root;
-    }
-
-    static Namespace named(String name) {
+    Namespace(String name) {
         Arguments.require(NAME.matcher(Arguments.present("namespace", name)).matches(), "the namespace of web sessions must have 1 to 64 "
                 + "characters of A-Za-z0-9._- and start with a letter or digit, but is " + Arguments.quote(name));
-        return new Namespace("/web-sessions/" + name);
+        root = "/web-sessions/" + name;
     }
 
     /** Returns the prefix of the keys that have the sessions' content. */
@@ -37,11 +30,6 @@ final class Namespace {
     ByteString userIndex(String user) {
         String escaped = Arguments.present("user", user).replace("%", "%25").replace("/", "%2F");
         return Arguments.text("user", root + "/sessions-by-user/" + escaped + "/");
-    }
-
-    /** The permissions for sessions without a namespace do not cover the keys of {@link Aliases}. */
-    boolean hasAliases() {
-        return !root.isEmpty();
     }
 
     /** Returns the prefix of the sessions with an alias. */

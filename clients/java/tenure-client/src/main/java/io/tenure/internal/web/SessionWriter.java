@@ -86,7 +86,7 @@ final class SessionWriter {
         }
         ByteString key = before.namespace.key(before.id());
         TxnRequest txn = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(key, revision)).addAllSuccess(writes).build();
-        CompletableFuture<Boolean> outcome = core.store.write(txn).thenApply(TxnResponse::getSucceeded);
+        CompletableFuture<Boolean> outcome = core.store.commit(txn).thenApply(TxnResponse::getSucceeded);
         // If the lease has just expired, the next read shows whether the session has ended.
         return Futures.recover(outcome, NotFoundException.class, error -> completedFuture(false)).thenApply(isWritten -> {
             if (before.leaseId() != after.leaseId()) {

@@ -3,6 +3,7 @@ package io.tenure.internal.web;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import com.google.protobuf.ByteString;
+import io.tenure.TenureException;
 import io.tenure.Watch;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.TxnRequest;
@@ -69,11 +70,24 @@ public final class WebStore implements WebSessions {
     @Override
     public CompletableFuture<@Nullable WebSession> getAsync(WebSessionId id) {
         ByteString key = namespace.key(id);
+        return core.loop.submit(() -> core.store.get(key).thenApply(stored -> stored == null ? null : Document.parse(namespace, stored)));
+    }
+
+    /** Like {@link #getAsync}, but a damaged session counts as missing, so that its visitor can sign in again. */
+    public CompletableFuture<@Nullable WebSession> getIfIntactAsync(WebSessionId id) {
+        ByteString key = namespace.key(id);
         return core.loop.submit(() -> read(key));
     }
 
     private CompletableFuture<@Nullable WebSession> read(ByteString key) {
-        return core.store.get(key).thenApply(stored -> stored == null ? null : Document.parse(namespace, stored));
+        return core.store.get(key).thenApply(stored -> {
+            try {
+                return stored == null ? null : Document.parse(namespace, stored);
+            } catch (TenureException e) {
+                core.loop.log.warn("ignoring a web session: " + e.getMessage());
+                return null;
+            }
+        });
     }
 
     @Override
@@ -190,7 +204,6 @@ public final class WebStore implements WebSessions {
 
     /** Ends all sessions that have one of the {@link Aliases}, and returns their number. */
     public CompletableFuture<Integer> endByAliasAsync(String alias) {
-        Arguments.require(namespace.hasAliases(), "cannot find the sessions to end; set tenure.web-sessions.namespace");
         return core.loop.submit(new Ending(core, namespace, KeyRange.prefix(namespace.aliasIndex(alias)))::run);
     }
 
@@ -202,7 +215,7 @@ public final class WebStore implements WebSessions {
 
     private CompletableFuture<Boolean> claim(ByteString key, long lease) {
         TxnRequest.Builder txn = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(key, 0));
-        return core.store.write(txn.addSuccess(Ops.put(key, ByteString.EMPTY, lease)).build()).thenApply(response -> {
+        return core.store.commit(txn.addSuccess(Ops.put(key, ByteString.EMPTY, lease)).build()).thenApply(response -> {
             if (!response.getSucceeded()) {
                 core.revoker.release(lease, "", "");
             }

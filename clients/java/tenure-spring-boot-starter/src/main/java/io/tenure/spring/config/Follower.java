@@ -2,9 +2,12 @@ package io.tenure.spring.config;
 
 import io.tenure.Tenure;
 import io.tenure.config.ConfigReader;
+import io.tenure.internal.config.ConfigView;
 import io.tenure.internal.runtime.Blocking;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.spring.internal.BackgroundTask;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
@@ -38,7 +41,13 @@ final class Follower implements ApplicationListener<ContextClosedEvent>, Ordered
     }
 
     private void follow(ImportedSet set) throws InterruptedException {
-        try (ConfigReader reader = Blocking.await(() -> client.config(set.location.set).followAsync())) {
+        CompletableFuture<ConfigReader> first = client.config(set.location.set).followAsync();
+        // In an outage, the overrides of the version at the start must end too.
+        while (set.latest.config() instanceof ConfigView known && known.nextEnd() < Clock.FOREVER && !first.isDone()) {
+            updater.offer(set, known.asOf(Clock.now()));
+            Thread.sleep(100);
+        }
+        try (ConfigReader reader = Blocking.await(() -> first)) {
             Semaphore changes = new Semaphore(0);
             reader.onChange(config -> changes.release());
             while (!isClosed) {

@@ -85,8 +85,7 @@ final class ImportedSet {
 
     /** Saves only the applied version, because the application might not start with one that it has refused. */
     void saveCopy() {
-        Config config = applied.config();
-        if (file != null && config != null) {
+        if (file != null && applied.config() instanceof ConfigView config) {
             try {
                 Files.createDirectories(file.toAbsolutePath().getParent());
                 new ConfigFile(file, log::warn).save(config);

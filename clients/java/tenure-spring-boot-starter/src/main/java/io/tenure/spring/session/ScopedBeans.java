@@ -27,11 +27,10 @@ final class ScopedBeans {
     /** The beans that have a destroy method. Spring stores each in the attribute with its name. */
     private final List<String> names;
 
-    /** It does nothing without a namespace, because the permissions for such sessions do not cover the claim. */
-    ScopedBeans(TenureSessionRepository repository, ConfigurableListableBeanFactory beans, boolean hasNamespace) {
+    ScopedBeans(TenureSessionRepository repository, ConfigurableListableBeanFactory beans) {
         this.repository = repository;
         this.beans = beans;
-        names = hasNamespace ? Stream.of(beans.getBeanDefinitionNames()).filter(this::needsDestruction).toList() : List.of();
+        names = Stream.of(beans.getBeanDefinitionNames()).filter(this::needsDestruction).toList();
     }
 
     private boolean needsDestruction(String name) {

@@ -35,11 +35,11 @@ final class SessionEvents implements SmartLifecycle, SessionListener {
     private final ScopedBeans scopedBeans;
     private volatile @Nullable BackgroundTask task;
 
-    SessionEvents(TenureSessionRepository repository, NamespaceProperties properties, ConfigurableApplicationContext context) {
+    SessionEvents(TenureSessionRepository repository, TenureSessionProperties properties, ConfigurableApplicationContext context) {
         this.repository = repository;
         this.context = context;
         isEnabled = properties.events();
-        scopedBeans = new ScopedBeans(repository, context.getBeanFactory(), properties.namespace() != null);
+        scopedBeans = new ScopedBeans(repository, context.getBeanFactory());
     }
 
     /** Starts before the web server, and stops after it. */

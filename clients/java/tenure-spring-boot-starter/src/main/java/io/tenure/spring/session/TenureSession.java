@@ -40,8 +40,7 @@ public final class TenureSession implements Session {
     private static final String CREATED = "created_ms";
     private static final String ACCESSED = "accessed_ms";
 
-    /** Null if the application has none. */
-    final @Nullable String namespace;
+    final String namespace;
 
     private final WebSessions store;
     private final Attributes attributes;
@@ -57,7 +56,7 @@ public final class TenureSession implements Session {
     private Duration storedIdle;
 
     /** Starts a session that the first save creates. */
-    TenureSession(WebSessions store, @Nullable String namespace, AttributeCodec codec, Duration idle) {
+    TenureSession(WebSessions store, String namespace, AttributeCodec codec, Duration idle) {
         WebToken token = WebToken.random();
         this.store = store;
         this.namespace = namespace;
@@ -70,12 +69,10 @@ public final class TenureSession implements Session {
         accessedAt = createdAt;
     }
 
-    TenureSession(WebSessions store, @Nullable String namespace, AttributeCodec codec, WebSession stored) {
+    TenureSession(WebSessions store, String namespace, AttributeCodec codec, WebSession stored) {
         Map<String, @Nullable Object> data = new HashMap<>(stored.content().data());
         Object times = data.remove(TIMES);
-        if (namespace != null) {
-            data.remove(Aliases.ENTRY);
-        }
+        data.remove(Aliases.ENTRY);
         this.store = store;
         this.namespace = namespace;
         this.stored = stored;
@@ -130,7 +127,7 @@ public final class TenureSession implements Session {
 
     @Override
     public void setAttribute(String name, @Nullable Object value) {
-        if (TIMES.equals(name) || (namespace != null && Aliases.ENTRY.equals(name)) || NEW_TOKEN.equals(name)) {
+        if (TIMES.equals(name) || Aliases.ENTRY.equals(name) || NEW_TOKEN.equals(name)) {
             throw new InvalidArgumentException("the attribute " + name + " is reserved; choose another name");
         }
         if (!Arguments.present("name of the attribute", name).startsWith(DESTRUCTION_CALLBACKS)) {
@@ -215,7 +212,7 @@ public final class TenureSession implements Session {
     /** Applies only what this request has changed, so that concurrent requests keep each other's changes. */
     private UnaryOperator<WebContent> edit(Map<String, @Nullable Object> changes, @Nullable Duration newIdle) {
         String newUser = Principals.dependsOn(changes.keySet()) ? Principals.of(this) : null;
-        List<String> aliases = newUser == null || namespace == null ? List.of() : Principals.aliasesOf(this);
+        List<String> aliases = newUser == null ? List.of() : Principals.aliasesOf(this);
         return content -> {
             Map<String, @Nullable Object> data = new LinkedHashMap<>(content.data());
             changes.forEach((name, entry) -> data.compute(name, (key, old) -> entry));

@@ -1,11 +1,11 @@
 package io.tenure.spring.session;
 
+import io.tenure.InvalidArgumentException;
 import io.tenure.Tenure;
 import io.tenure.spring.internal.EarlyPostProcessor;
 import io.tenure.web.WebSessions;
 import jakarta.servlet.DispatcherType;
 import java.time.Duration;
-import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
@@ -44,7 +44,7 @@ import org.springframework.session.web.http.SessionRepositoryFilter;
 @ConditionalOnProperty(name = "tenure.web-sessions.enabled", matchIfMissing = true)
 @ConditionalOnBean(Tenure.class)
 @ConditionalOnMissingBean(SessionRepository.class)
-@EnableConfigurationProperties({TenureSessionProperties.class, NamespaceProperties.class})
+@EnableConfigurationProperties(TenureSessionProperties.class)
 @EnableSpringHttpSession
 @Import({OidcConfiguration.class, RegistryConfiguration.class})
 public final class TenureSessionAutoConfiguration {
@@ -54,23 +54,21 @@ public final class TenureSessionAutoConfiguration {
     TenureSessionAutoConfiguration() {}
 
     @Bean
-    TenureSessionRepository sessionRepository(
-            Tenure tenure, TenureSessionProperties properties, NamespaceProperties naming, ApplicationContext context) {
-        WebSessions store = openStore(tenure, naming.namespace(), properties.lifetime());
-        AttributeCodec codec = new AttributeCodec(new AllowedClasses(properties.allowedClasses()), context.getClassLoader());
-        return new TenureSessionRepository(tenure, store, naming.namespace(), codec, new BootSettings(context).idle());
-    }
-
-    private static WebSessions openStore(Tenure tenure, @Nullable String namespace, @Nullable Duration lifetime) {
+    TenureSessionRepository sessionRepository(Tenure tenure, TenureSessionProperties properties, ApplicationContext context) {
+        String namespace = properties.namespace();
         if (namespace == null) {
-            return lifetime == null ? tenure.webSessions() : tenure.webSessions(lifetime);
+            throw new InvalidArgumentException("web sessions need a namespace, which keeps other applications from accepting their logins; "
+                    + "set tenure.web-sessions.namespace to a name such as shop, or tenure.web-sessions.enabled=false");
         }
-        return lifetime == null ? tenure.webSessions(namespace) : tenure.webSessions(namespace, lifetime);
+        Duration lifetime = properties.lifetime();
+        WebSessions store = lifetime == null ? tenure.webSessions(namespace) : tenure.webSessions(namespace, lifetime);
+        AttributeCodec codec = new AttributeCodec(new AllowedClasses(properties.allowedClasses()), context.getClassLoader());
+        return new TenureSessionRepository(tenure, store, namespace, codec, new BootSettings(context).idle());
     }
 
     @Bean
     SessionEvents tenureSessionEvents(
-            TenureSessionRepository repository, NamespaceProperties properties, ConfigurableApplicationContext context) {
+            TenureSessionRepository repository, TenureSessionProperties properties, ConfigurableApplicationContext context) {
         return new SessionEvents(repository, properties, context);
     }
 

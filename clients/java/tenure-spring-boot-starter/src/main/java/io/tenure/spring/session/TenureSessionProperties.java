@@ -12,6 +12,8 @@ import org.springframework.boot.convert.DurationUnit;
  * The settings for web sessions. The idle timeout and the cookie have Spring Boot's usual properties.
  *
  * @param enabled Whether to store HTTP sessions in Tenure if spring-session-core is present.
+ * @param namespace Name that separates the sessions of this application from those of others, such as shop. It is required.
+ * @param events Whether to publish events when sessions start and end. By default, they are published if the application listens to them.
  * @param lifetime Time after its creation or login at which a session ends, even if it is in use. By default, there is no limit.
  * @param allowedClasses Further classes that attributes may contain: com.shop.Cart, com.shop.* for a package, or com.shop.** to include
  *     the packages below it.
@@ -19,5 +21,7 @@ import org.springframework.boot.convert.DurationUnit;
 @ConfigurationProperties("tenure.web-sessions")
 public record TenureSessionProperties(
         @DefaultValue("true") boolean enabled,
+        @Nullable String namespace,
+        @Nullable Boolean events,
         @DurationUnit(ChronoUnit.SECONDS) @Nullable Duration lifetime,
         @DefaultValue List<String> allowedClasses) {}

@@ -4,6 +4,7 @@ import io.tenure.LeaseFilter;
 import io.tenure.LeaseInfo;
 import io.tenure.Tenure;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Blocking;
 import io.tenure.internal.web.WebStore;
 import io.tenure.web.WebSession;
 import io.tenure.web.WebSessionId;
@@ -15,7 +16,6 @@ import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 import org.springframework.session.FindByIndexNameSessionRepository;
@@ -31,12 +31,12 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
 
     private final Tenure tenure;
     private final WebSessions store;
-    private final @Nullable String namespace;
+    private final String namespace;
     private final AttributeCodec codec;
     private final Duration idle;
     private volatile CompletableFuture<?> ready = CompletableFuture.completedFuture(true);
 
-    TenureSessionRepository(Tenure tenure, WebSessions store, @Nullable String namespace, AttributeCodec codec, Duration idle) {
+    TenureSessionRepository(Tenure tenure, WebSessions store, String namespace, AttributeCodec codec, Duration idle) {
         this.tenure = tenure;
         this.store = store;
         this.namespace = namespace;
@@ -53,7 +53,7 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
     /** Writes the attributes that were set or removed. If the session has ended, it stays ended. */
     @Override
     public void save(TenureSession session) {
-        boolean isOwn = Objects.equals(Arguments.present("session", session).namespace, namespace);
+        boolean isOwn = Arguments.present("session", session).namespace.equals(namespace);
         Arguments.require(isOwn, "the web session belongs to another namespace");
         session.save();
     }
@@ -62,7 +62,7 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
     public @Nullable TenureSession findById(String id) {
         ready.join();
         WebSessionId parsed = WebSessionId.tryParse(id);
-        WebSession found = parsed == null ? null : store.get(parsed);
+        WebSession found = parsed == null ? null : Blocking.join(internalStore().getIfIntactAsync(parsed));
         return found == null ? null : adapt(found);
     }
 

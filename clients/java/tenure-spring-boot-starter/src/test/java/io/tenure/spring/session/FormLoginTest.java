@@ -92,14 +92,14 @@ class FormLoginTest {
     static void start(@TempDir Path directory) throws IOException {
         server = TenureServer.start();
         application = new SpringApplicationBuilder(Shop.class).properties("tenure.endpoints=" + server.endpoint(),
-                "tenure.web-sessions.allowed-classes=" + Cart.class.getName(),
+                "tenure.web-sessions.namespace=shop", "tenure.web-sessions.allowed-classes=" + Cart.class.getName(),
                 "tenure.request-timeout=60s", "server.address=127.0.0.1", "server.port=0", "spring.main.banner-mode=off").run();
         repository = application.getBean(TenureSessionRepository.class);
         startAgent(directory);
     }
 
     private static void startAgent(Path directory) throws IOException {
-        server.run("cache", "allow", "/sessions/");
+        server.run("cache", "allow", "/web-sessions/shop/sessions/");
         Path log = directory.resolve("log");
         var command = new ProcessBuilder(System.getenv().getOrDefault("TENURE_BIN", "tenure"), "agent", "--endpoints=" + server.endpoint(),
                 "--state-dir=" + directory.resolve("state"), "--listen=127.0.0.1:0", "--dns=off", "--strict-sessions", "--log-format=json");
@@ -135,7 +135,8 @@ class FormLoginTest {
     /** On a busy machine, the agent's cache can be unavailable for a moment. */
     private static HttpResponse<String> check(String cookie) {
         return await().atMost(Duration.ofSeconds(60))
-                .until(() -> new Browser(agentUrl, cookie).get("/api/v1/session/check"), response -> response.statusCode() != 503);
+                .until(() -> new Browser(agentUrl, cookie).get("/api/v1/namespaces/shop/session/check"),
+                        response -> response.statusCode() != 503);
     }
 
     private static void assertSignedOut(String cookie) throws Exception {
@@ -190,7 +191,7 @@ class FormLoginTest {
     }
 
     private static String serialized(String cookie) {
-        String json = application.getBean(Tenure.class).get("/sessions/" + WebToken.tryParse(cookie).id()).text();
+        String json = application.getBean(Tenure.class).get("/web-sessions/shop/sessions/" + WebToken.tryParse(cookie).id()).text();
         return Pattern.compile("\"@java\":\"([^\"]+)").matcher(json).results()
                 .map(entry -> new String(Base64.getDecoder().decode(entry.group(1)), UTF_8)).reduce(json, String::concat);
     }
@@ -198,7 +199,7 @@ class FormLoginTest {
     @Test
     void aListedIdDoesNotAuthenticateButCanEndItsSession() throws Exception {
         Browser browser = signIn("bob");
-        String id = server.run("session", "ls", "bob", "-o", "name").trim();
+        String id = server.run("session", "ls", "--namespace=shop", "bob", "-o", "name").trim();
         assertThat(repository.findByPrincipalName("bob")).containsOnlyKeys(id);
         assertSignedOut(id);
         assertSignedOut(Base64.getEncoder().encodeToString(id.getBytes(UTF_8)));

@@ -2,7 +2,6 @@ package io.tenure.spring.session;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.nimbusds.jose.JWSAlgorithm;
 import com.nimbusds.jose.JWSHeader;
@@ -36,7 +35,6 @@ import org.springframework.security.config.annotation.web.builders.HttpSecurity;
 import org.springframework.security.config.annotation.web.configuration.EnableWebSecurity;
 import org.springframework.security.core.context.SecurityContextImpl;
 import org.springframework.security.oauth2.client.authentication.OAuth2AuthenticationToken;
-import org.springframework.security.oauth2.client.oidc.authentication.logout.OidcLogoutToken;
 import org.springframework.security.oauth2.client.registration.ClientRegistration;
 import org.springframework.security.oauth2.client.registration.ClientRegistrationRepository;
 import org.springframework.security.oauth2.client.registration.InMemoryClientRegistrationRepository;
@@ -101,16 +99,6 @@ class OidcLogoutTest {
                     assertThat(repository.findByPrincipalName("alice")).containsOnlyKeys(otherIssuer, otherClient);
                     assertThat(context.getBean(SessionEvents.class).isRunning()).isFalse();
                 });
-    }
-
-    @Test
-    void aLogoutWithoutANamespaceFails() {
-        OidcLogoutToken token = OidcLogoutToken.withTokenValue("token").issuer(ISSUER).audience(List.of("shop")).subject("17").jti("1")
-                .issuedAt(Instant.now()).build();
-        new WebApplicationContextRunner().withConfiguration(AutoConfigurations.of(TenureSessionAutoConfiguration.class))
-                .withBean(Tenure.class, server::client)
-                .run(context -> assertThatThrownBy(() -> context.getBean(OidcLogouts.class).removeSessionInformation(token))
-                        .hasMessageContaining("tenure.web-sessions.namespace"));
     }
 
     /** The name of the principal is not the subject, and the session gets another ID and lease after the login. */

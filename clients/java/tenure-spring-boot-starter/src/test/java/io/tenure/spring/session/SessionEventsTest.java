@@ -180,6 +180,13 @@ class SessionEventsTest {
     }
 
     @Test
+    void anApplicationWithoutANamespaceDoesNotStart() {
+        new WebApplicationContextRunner().withConfiguration(AutoConfigurations.of(TenureSessionAutoConfiguration.class))
+                .withBean(Tenure.class, server::client)
+                .run(context -> assertThat(context).getFailure().rootCause().hasMessageContaining("set tenure.web-sessions.namespace"));
+    }
+
+    @Test
     void emptyNamespacesAndForeignSessionsAreRefused() {
         application("tenure.web-sessions.namespace=")
                 .run(context -> assertThat(context).getFailure().rootCause().hasMessageContaining("namespace"));

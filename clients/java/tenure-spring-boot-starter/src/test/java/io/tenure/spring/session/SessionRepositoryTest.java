@@ -96,6 +96,7 @@ class SessionRepositoryTest {
 
     private static WebApplicationContextRunner application(String... properties) {
         return new WebApplicationContextRunner().withConfiguration(AutoConfigurations.of(TenureSessionAutoConfiguration.class))
+                .withPropertyValues("tenure.web-sessions.namespace=shop")
                 .withInitializer(context -> context.getBeanFactory().registerSingleton("tenure", tenure)).withPropertyValues(properties);
     }
 
@@ -165,7 +166,7 @@ class SessionRepositoryTest {
         session.setLastAccessedTime(Instant.now());
         session.setAttribute("value", 1);
         repository.save(session);
-        assertThat(tenure.get("/sessions/" + session.getId()).version()).isEqualTo(1);
+        assertThat(tenure.get("/web-sessions/shop/sessions/" + session.getId()).version()).isEqualTo(1);
     }
 
     @Test
@@ -241,12 +242,12 @@ class SessionRepositoryTest {
     @Test
     void sessionsOfOtherLanguagesKeepTheirUserAndData() {
         WebContent content = WebContent.of("gopher").with("value", List.of("tea")).with("damaged", Map.of("@java", "?"));
-        WebSessionId id = tenure.webSessions().create(WebToken.random(), content).id();
+        WebSessionId id = tenure.webSessions("shop").create(WebToken.random(), content).id();
         TenureSession session = repository.findById(id.toString());
         assertThat(session.getAttributeNames()).containsExactly("value");
         session.setAttribute("theme", "dark");
         repository.save(session);
-        assertThat(tenure.webSessions().get(id).content().with("@spring", null)).isEqualTo(content.with("theme", "dark"));
+        assertThat(tenure.webSessions("shop").get(id).content().with("@spring", null)).isEqualTo(content.with("theme", "dark"));
     }
 
     @Test
@@ -285,7 +286,8 @@ class SessionRepositoryTest {
                     MockHttpServletResponse response = visit(context, "");
                     assertThat(response.getHeader("Set-Cookie")).startsWith("sid=").doesNotContain("HttpOnly")
                             .contains("Path=/shop", "Secure", "SameSite=Strict", "Max-Age=60");
-                    LeaseInfo lease = tenure.leases(LeaseFilter.live().keyPrefix("/sessions/" + response.getContentAsString())).get(0);
+                    String key = "/web-sessions/shop/sessions/" + response.getContentAsString();
+                    LeaseInfo lease = tenure.leases(LeaseFilter.live().keyPrefix(key)).get(0);
                     assertThat(lease.ttl()).hasHours(2);
                     assertThat(lease.remaining()).isLessThanOrEqualTo(Duration.ofHours(1));
                 });
@@ -317,18 +319,5 @@ class SessionRepositoryTest {
             application.run(context ->
                     assertThat(context).doesNotHaveBean(TenureSessionRepository.class).doesNotHaveBean(SessionRepositoryFilter.class));
         }
-    }
-
-    @Test
-    void aliasesAreAnOrdinaryAttributeWithoutANamespace() {
-        TenureSession session = repository.createSession();
-        session.setAttribute("@aliases", "al");
-        repository.save(session);
-        assertThat(repository.findById(session.getId()).<String>getAttribute("@aliases")).isEqualTo("al");
-    }
-
-    @Test
-    void recordPatternsForThePropertiesKeepCompiling() {
-        assertThat(TenureSessionProperties.class.getRecordComponents()).hasSize(3);
     }
 }
