@@ -1,15 +1,13 @@
-"""A gRPC proxy that spoils the first attempt of each write. It decodes only the envelopes of multiplexed calls."""
+"""A gRPC proxy that spoils the first attempt of each write. It can also delay the events of watches."""
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Coroutine, Iterator
+from collections.abc import Coroutine
 from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
 import grpc
-from google.protobuf.empty_pb2 import Empty
-from google.protobuf.unknown_fields import UnknownFieldSet
 
 from ports import free_address
 
@@ -24,12 +22,14 @@ class Interceptor:
     """Forwards calls to one member.
 
     While `is_active`, the first attempt of a write loses its response, or is kept back if `is_late`.
-    Its client gets UNAVAILABLE, or nothing if `is_silent`. For a multiplexed write, this affects its whole stream.
+    Its client gets UNAVAILABLE, or nothing if `is_silent`.
+    While `delays_watches`, watches get no responses.
     """
 
-    def __init__(self, target: str, is_late: bool, is_silent: bool) -> None:
+    def __init__(self, target: str, is_late: bool = False, is_silent: bool = False) -> None:
         self.address = free_address()
         self.is_active = False
+        self.delays_watches = False
         self.spoiled: dict[object, tuple[str, bytes, Metadata]] = {}
         self._is_late, self._is_silent = is_late, is_silent
         _run(self._start(target))
@@ -62,26 +62,18 @@ class Interceptor:
                 await self._spoil_if_new(method, message, metadata, context)
             call = self._channel.unary_stream(method)(message, metadata=metadata)
         else:
-            if name == "Multiplex":
-                requests = self._spoil_multiplexed(requests, metadata, context)
             call = self._channel.stream_stream(method)(requests, metadata=metadata)
         context.add_done_callback(lambda _: call.cancel())
         with suppress(grpc.RpcError):
             if headers := await call.initial_metadata():
                 await context.send_initial_metadata(tuple(headers))
             async for response in call:
+                while self.delays_watches and name == "Watch":
+                    await asyncio.sleep(0.05)
                 await context.write(response)
         context.set_trailing_metadata(tuple(await call.trailing_metadata()))
         context.set_code(await call.code())
         context.set_details(await call.details())
-
-    async def _spoil_multiplexed(self, requests: Any, metadata: Metadata, context: Any) -> AsyncIterator[bytes]:
-        with suppress(grpc.aio.AbortError):
-            async for request in requests:
-                for method, message, own_metadata in _calls_in(request):
-                    if self.is_active and method.rpartition("/")[2] in WRITES:
-                        await self._spoil_if_new(method, message, metadata + own_metadata, context)
-                yield request
 
     async def _spoil_if_new(self, method: str, message: bytes, metadata: Metadata, context: Any) -> None:
         identity = (method, message, dict(metadata).get("tenure-write-id"))
@@ -98,22 +90,6 @@ class Interceptor:
     async def _send(self, method: str, message: bytes, metadata: Metadata) -> None:
         with suppress(grpc.RpcError):
             await self._channel.unary_unary(method)(message, metadata=metadata)
-
-
-def _calls_in(request: bytes) -> Iterator[tuple[str, bytes, Metadata]]:
-    """Yields the method, message and metadata of each call. calls.proto has the numbers of the fields."""
-    for call in _fields(request, 1):
-        metadata = tuple((_field(item, 1).decode(), _field(item, 2).decode()) for item in _fields(call, 5))
-        yield _field(call, 2).decode(), _field(call, 3), metadata
-
-
-def _fields(message: bytes, number: int) -> list[bytes]:
-    fields: Any = UnknownFieldSet(Empty.FromString(message))
-    return [field.data for field in fields if field.field_number == number]
-
-
-def _field(message: bytes, number: int) -> bytes:
-    return b"".join(_fields(message, number))
 
 
 def _run(coroutine: Coroutine[None, None, None]) -> None:

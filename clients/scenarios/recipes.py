@@ -143,6 +143,16 @@ def expiring_key(pair: Pair) -> Steps:
     assert pair.servers.get(key) == ("second", 2)
 
 
+def own_writes(pair: Pair) -> Steps:
+    name, key = pair.key("guard"), pair.key("own")
+    pair.writer.call("lock", name=name)
+    yield
+    pair.writer.call("set", key=key, value="plain")
+    pair.writer.call("put", name=name, key=key, value="guarded")
+    yield
+    assert pair.servers.get(key) == ("guarded", 2)
+
+
 def cache(pair: Pair) -> Steps:
     key = pair.key("cache/key")
     for driver in (pair.writer, pair.follower):
@@ -188,7 +198,7 @@ def web_sessions(pair: Pair) -> Steps:
     yield
     sessions = [call("web_get", token=token) for token in (old, first, second)]
     assert [(each["user"], each["count"]) for each in sessions] == [(None, None), (None, None), (user, 1)]
-    assert len(pair.servers.claims(f"/sessions-by-user/{user}")) == 1
+    assert len(pair.servers.claims(f"/web-sessions/drivers/sessions-by-user/{user}")) == 1
 
 
 def maps(pair: Pair) -> Steps:
@@ -256,6 +266,7 @@ def scheduled_runs(servers: Servers, application: Application) -> Steps:
 FOLLOWING = [waiter, broken_lock, watch, configuration]
 WRITING: list[Callable[[Pair], Steps]] = [
     expiring_key,
+    own_writes,
     web_sessions,
     lock,
     semaphore,

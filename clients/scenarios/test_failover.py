@@ -135,7 +135,7 @@ def test_silent_streams_with_tls_and_a_limited_user(survive, servers, languages,
     servers.tenure("role", "grant-permission", "shop", "readwrite", "shop/", "--prefix")
     for language in languages:
         services = [f"--service={name}" for name in recipes.service_names(language)]
-        servers.tenure("role", "allow", "shop", "--sessions", f"--config={language}", *services)
+        servers.tenure("role", "allow", "shop", "--session-namespace=drivers", f"--config={language}", *services)
     servers.tenure("user", "add", "alice:secret", "--role=shop")
     servers.enable_auth()
     flags = ["--cacert", str(tmp_path / "ca.pem"), "--user", "alice", "--password", "secret"]

@@ -1,5 +1,8 @@
 """Batches, trees, leases on resources, and caches."""
 
+from contextlib import closing
+
+from interceptor import Interceptor
 from waiting import wait_for
 
 TTL_MS = 5000
@@ -113,3 +116,21 @@ def test_a_strict_cache_never_returns_an_overwritten_value(servers, start, new_p
     for cache in caches:
         reply = cache.reply()
         assert reply.get("value") == "unseen" or reply.get("kind") == "unavailable", cache
+
+
+def test_renewals_do_not_keep_a_strict_cache_in_use_whose_watch_is_behind(servers, start, languages, name):
+    key = f"{name}/key"
+    servers.tenure("cache", "allow", f"{name}/")
+    servers.put(key, "old")
+    with closing(Interceptor(servers.addresses[0])) as interceptor:
+        caches = [start(language, endpoints=[interceptor.address]) for language in languages]
+        for cache in caches:
+            cache.call("cache", prefix=f"{name}/", strict=True)
+            assert cache.call("cached", key=key)["value"] == "old"
+        interceptor.delays_watches = True
+        servers.put(key, "new")
+        for cache in caches:
+            cache.send("cached", key=key)
+        for cache in caches:
+            reply = cache.reply()
+            assert reply.get("value") == "new" or reply.get("kind") == "unavailable", cache

@@ -189,6 +189,42 @@ def test_a_lock_does_not_wait_for_one_with_a_longer_name(start, language, name):
     outer.call("lock", name=name)
 
 
+def test_data_below_the_name_of_a_lock_is_no_claim(servers, start, language, name):
+    holder, waiter = start(language), start(language)
+    lease = holder.open()
+    waiter.open()
+    servers.put(f"{name}/17", "paid")
+    servers.put(f"{name}/18", "reserved", lease)
+    holder.call("lock", name=name, timeout_ms=0)
+    servers.put(f"{name}/19", "paid")
+    assert waiter.fails("lock", name=name, timeout_ms=0) == "timeout"
+    waiter.send("lock", name=name)
+    servers.wait_for_length(name, 5)
+    assert waiter.is_waiting()
+    holder.call("unlock", name=name)
+    waiter.ok()
+
+
+def test_a_claim_that_is_overwritten_without_its_lease_is_lost(servers, start, language, name):
+    holder = start(language)
+    lease = holder.open()
+    holder.call("lock", name=name)
+    servers.put(f"{name}/{lease:x}", "data")
+    holder.expect("lock_lost", name=name)
+
+
+def test_a_waiter_whose_claim_is_deleted_queues_again(servers, start, language, name):
+    holder, waiter = servers.hold(name), start(language)
+    lease = waiter.open()
+    waiter.send("lock", name=name)
+    servers.wait_for_queue(name, [holder, lease])
+    servers.delete(f"{name}/{lease:x}")
+    servers.wait_for_length(name, 2)
+    assert waiter.is_waiting()
+    servers.revoke(holder)
+    waiter.ok()
+
+
 def test_a_broken_lock_is_lost_but_its_session_is_not(servers, start, language, name):
     holder, waiter = start(language), start(language)
     leases = [holder.open(), waiter.open()]
@@ -271,3 +307,4 @@ def test_wrong_arguments_are_invalid(start, language):
     assert driver.fails("session", ttl_ms=0, holder="nobody") == "invalid"
     assert driver.fails("session", ttl_ms=60_000, holder="x" * 300) == "invalid"
     driver.open()
+    assert driver.fails("resize", name="exports", permits=0) == "invalid"

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from recipes import eventually
 from waiting import wait_for
 
 # The default of the libraries.
@@ -131,3 +132,35 @@ def test_a_session_recovers_in_its_grace_period_without_its_locks(servers, start
         assert driver.ok()["id"] == lease, driver
         assert not servers.queue(lock) and not driver.call("held", name=lock)["held"], driver
         assert driver.call("lock", name=lock)["token"] > token, driver
+
+
+def test_a_lock_call_with_a_timeout_reports_an_outage(start, new_proxy, languages, name):
+    proxy = new_proxy()
+    drivers = [start(language, endpoints=proxy.addresses) for language in languages]
+    for driver in drivers:
+        driver.open()
+    with proxy.silent():
+        for driver in drivers:
+            driver.send("lock", name=f"{name}-{driver}", timeout_ms=1000)
+        for driver in drivers:
+            assert driver.error() == "unavailable", driver
+
+
+def test_an_override_ends_during_an_outage_and_in_the_saved_copy(servers, start, new_proxy, languages, tmp_path):
+    def items(drivers):
+        pairs = zip(drivers, languages, strict=True)
+        return [driver.call("config", set="shop", file=str(tmp_path / each))["items"] for driver, each in pairs]
+
+    proxy = new_proxy()
+    servers.tenure("config", "set", "shop", "workers", "4")
+    servers.tenure("config", "set", "shop", "banner", "sale", "--for", "1h")
+    running, restarted = ([start(each, endpoints=proxy.addresses) for each in languages] for _ in range(2))
+    items(running)
+    servers.tenure("config", "set", "shop", "workers", "8", "--for", "5s")
+    eventually(lambda: items(running), [{"banner": "sale", "workers": 8}] * len(languages))
+    with proxy.down():
+        eventually(lambda: items(running), [{"banner": "sale", "workers": 4}] * len(languages))
+        for driver, language in zip(restarted, languages, strict=True):
+            driver.send("config", set="shop", file=str(tmp_path / language))
+        for driver in restarted:
+            assert driver.ok()["items"] == {"banner": "sale", "workers": 4}, driver

@@ -29,7 +29,8 @@ def servers(own_processes, program):
 
 def write(servers, version):
     servers.put("cache/key", version)
-    servers.put("cache/newest", "same")
+    # The copy is too large to compare it completely.
+    servers.put("cache/newest", "same" * 20_000)
     servers.put("/config/shop", json.dumps({"version": version}))
     servers.put(f"/services/shop/{version}", json.dumps({"address": "127.0.0.1", "port": 80}))
 

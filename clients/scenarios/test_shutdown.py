@@ -58,3 +58,13 @@ def test_closing_sends_pending_touches(servers, start, language):
     [lease] = servers.queue(f"/web-sessions/{language}/sessions")
     left = {int(each["id"]): int(each["remaining_ms"]) for each in servers.live([lease, witness])}
     assert left[lease] > left[witness]
+
+
+def test_closing_does_not_hand_over_a_lock_that_another_thread_holds(servers, start, languages, name):
+    holders = [start(language, "--close-timeout-ms", "200") for language in languages]
+    for holder in holders:
+        lease = holder.open()
+        holder.call("enqueue", name=f"{name}-{holder}")
+        holder.expect("locked")
+        holder.call("shutdown")
+        assert servers.queue(f"{name}-{holder}") == [lease], holder

@@ -56,11 +56,9 @@ def before_call(context: Any, case: Any, kwargs: Any) -> None:
 def use_real_names(case: Any) -> None:
     """Generated tokens and names of checks and sessions are always unknown, so the agent would not read the rest of the request."""
     agent = os.environ["AGENT_URL"]
-    if route := re.fullmatch(r"(/api/v1(/namespaces/\{namespace\})?)/session(/.*)?", case.path):
-        if "namespace" in case.path_parameters:
-            case.path_parameters["namespace"] = "shop"
-        base = agent + route[1].format(namespace="shop")
-        token = requests.post(f"{base}/sessions", json={"user": "alice"}, timeout=60).json()["token"]
+    if re.fullmatch(r"/api/v1/namespaces/\{namespace\}/session(/.*)?", case.path):
+        case.path_parameters["namespace"] = "shop"
+        token = requests.post(f"{agent}/api/v1/namespaces/shop/sessions", json={"user": "alice"}, timeout=60).json()["token"]
         case.headers["Authorization"] = f"Bearer {token}"
     elif "check" in case.path_parameters:
         instance: dict[str, Any] = {"Name": "reporter", "Check": {"TTL": "10m"}}

@@ -49,9 +49,9 @@ def test_only_visitors_with_a_session_pass(tenure, visit):
 
 
 def test_a_session_of_another_application_does_not_pass(tenure, visit):
-    for route in ("sessions", "namespaces/wiki/sessions"):
-        created = requests.post(f"http://127.0.0.1:{tenure.agent.port}/api/v1/{route}", json={"user": "alice"}, timeout=DEADLINE_SECONDS)
-        assert visit(created.json()["token"]).status_code == 401
+    url = f"http://127.0.0.1:{tenure.agent.port}/api/v1/namespaces/wiki/sessions"
+    created = requests.post(url, json={"user": "alice"}, timeout=DEADLINE_SECONDS)
+    assert visit(created.json()["token"]).status_code == 401
 
 
 def test_the_site_gets_the_name_from_the_session(tenure, visit):

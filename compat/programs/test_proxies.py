@@ -45,7 +45,6 @@ def nginx(processes, addresses, port):
 
 
 def haproxy(processes, addresses, port):
-    """It adds no header, so the client also multiplexes writes that it cannot repeat."""
     lines = ["listen members", "mode http", f"bind 127.0.0.1:{port} proto h2"]
     lines += [f"timeout {kind} 1h" for kind in ("connect", "client", "server")]
     lines += [f"server n{number} {address} proto h2" for number, address in enumerate(addresses)]
@@ -66,13 +65,11 @@ def test_a_busy_client_works_through(start_proxy, processes, three_members, serv
         flags = ["--library", "--connections=1", "--in-flight=4", "--rounds=1", "--duration=1h", "--command-timeout=60s"]
         run("tenure", "bench", *words, *flags, "--goal=errors<=0", f"--endpoints=127.0.0.1:{port}")
 
-    # The values fill several streams. The warm-up writes up to 500 more keys.
+    # The warm-up writes up to 500 more keys.
     bench("put", "--total=500", "--value-size=3000", "--keep")
     written = three_members.etcdctl_json("get", "tenure-bench/", "--prefix", "--keys-only")["kvs"]
     assert len(written) >= 500
     assert {key["version"] for key in written} == {1}
-    after_puts = multiplexed_count(three_members)
     bench("lock", "--total=200")
     if server != "etcd":
-        assert (after_puts > 0) == (start_proxy is haproxy)
-        assert multiplexed_count(three_members) > after_puts
+        assert multiplexed_count(three_members) == 0

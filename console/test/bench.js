@@ -83,7 +83,7 @@ async function fill() {
     cluster.register('web', 'web-1'),
     cluster.json('config', 'set', 'shop', 'workers', '4'),
     cluster.json('cache', 'allow', 'cached/'),
-    cluster.json('session', 'create', 'alice'),
+    cluster.session('alice'),
     until('the job', async () => (await cluster.json('cron', 'ls')).length > 0),
   ]);
 }
@@ -137,7 +137,7 @@ const PAGES = [
     '.facts',
     (mark) => cluster.spawn('cron', 'run', 'report', '--every', '0 3 * * *', '--host', mark, '--', 'true').prints(/runs next/),
   ],
-  ['sessions?user=alice', 'tbody tr', command((mark) => ['session', 'create', 'alice', '--data', JSON.stringify({ mark })])],
+  ['sessions?namespace=shop&user=alice', 'tbody tr', command((mark) => ['session', 'create', 'alice', '--namespace=shop', '--data', JSON.stringify({ mark })])],
   ['keys', 'tbody tr', put((mark) => mark)],
   ['keys?prefix=data/', 'tbody tr', put((mark) => `data/${mark}`)],
   ['key?key=data/0/0', 'pre', put(() => 'data/0/0')],

@@ -25,12 +25,9 @@ test('clients are sorted by their load', async (t) => {
 test('strict caches are listed with their holders', async (t) => {
   const page = await open(t, agent.as('read'), 'caches');
   await see(page, 'No prefix allows strict caches.');
-  await cluster.json('cache', 'allow', '/sessions/');
   await cluster.grant('--holder', 'no-cache');
-  const { token } = await cluster.json('session', 'create', 'ann');
-  const edge = await cluster.agent('--strict-sessions', '--node', 'edge-1');
-  await fetch(`${edge.origin}/api/v1/session/check`, { headers: { Authorization: `Bearer ${token}` } });
-  await see(row(page, 'agent edge-1'), '/sessions/');
+  await cluster.strictAgent('--node', 'edge-1');
+  await see(row(page, 'agent edge-1'), '/web-sessions/shop/sessions/');
   assert.equal(await row(page, 'no-cache').count(), 0);
   assert.deepEqual((await api(agent, 'caches')).data, await cluster.json('cache', 'ls'));
 });

@@ -152,8 +152,7 @@ test('the table shows who waits for a lock, and who has a strict cache', async (
   await cluster.grant('--on', 'locks/busy', '--holder', 'in-front');
   const waiter = cluster.spawn('lock', 'run', 'locks/busy', '--holder', 'behind', '--ttl', '10m', '--', 'true');
   t.after(() => waiter.stop());
-  await cluster.json('cache', 'allow', '/sessions/');
-  await cluster.agent('--strict-sessions');
+  await cluster.strictAgent();
   const page = await open(t, agent, 'leases?state=waiting');
   await see(row(page, 'behind'), 'waiting');
   await see(row(page, 'behind'), '(1 ahead)');

@@ -18,7 +18,7 @@ test('ten tabs stay live, each with its own page', async (t) => {
     services: 'new-service',
     config: 'new-set',
     jobs: 'new-job',
-    sessions: 'new-user',
+    'sessions?namespace=shop': 'new-user',
     keys: 'new-key',
     'key?key=watched': 'new-value',
   };
@@ -37,7 +37,7 @@ test('ten tabs stay live, each with its own page', async (t) => {
     cluster.json('put', 'new-key', 'x', '--lease', id),
     cluster.register('new-service', 'a'),
     cluster.json('config', 'set', 'new-set', 'a', '1'),
-    cluster.json('session', 'create', 'new-user'),
+    cluster.session('new-user'),
     cluster.put('watched', 'new-value'),
   ]);
   for (const [tab, text] of tabs) await see(tab.locator('.view'), text);

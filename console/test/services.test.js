@@ -8,7 +8,7 @@ import { CHANGED, attempt, button, field, go, gone, open, press, row, see, start
 const { cluster, agent } = await start();
 
 const states = async (service) => (await cluster.instances(service)).map((one) => `${one.id} ${one.state}`);
-const sessions = async (user) => (await cluster.json('session', 'ls', user)).map((one) => one.id);
+const sessions = async (user) => (await cluster.json('session', 'ls', user, '--namespace', 'shop')).map((one) => one.id);
 
 test('maintenance starts and ends', async (t) => {
   await Promise.all([cluster.register('web', 'a'), cluster.register('web', 'b')]);
@@ -69,9 +69,9 @@ test('a failed check is shown with its output, and needs attention', async (t) =
 
 test('one session ends, and then all sessions of its user', async (t) => {
   const user = 'ann/100% é';
-  const [first, ...others] = await Promise.all([1, 2, 3].map(async () => (await cluster.json('session', 'create', user)).id));
-  const { id: bobs } = await cluster.json('session', 'create', 'bob');
-  const page = await open(t, agent, 'sessions');
+  const [first, ...others] = await Promise.all([1, 2, 3].map(async () => (await cluster.session(user)).id));
+  const { id: bobs } = await cluster.session('bob');
+  const page = await open(t, agent, 'sessions?namespace=shop');
   await page.getByRole('link', { name: user }).click();
   await press(page, `End ${first}`);
   await submit(page);
@@ -85,13 +85,12 @@ test('one session ends, and then all sessions of its user', async (t) => {
 test('sessions are found and ended in one namespace', async (t) => {
   const create = async (...options) => (await cluster.json('session', 'create', 'dora', ...options)).id;
   const count = async (namespace) => (await cluster.json('session', 'ls', 'dora', '--namespace', namespace)).length;
-  const [plain, first] = await Promise.all([create(), ...['wiki', 'wiki', 'payroll'].map((name) => create('--namespace', name))]);
+  const [first] = await Promise.all(['wiki', 'wiki', 'payroll'].map((name) => create('--namespace', name)));
   const page = await open(t, agent, 'search?q=dor');
   await see(page, 'Sessions in payroll');
   await go(page, 'sessions?namespace=..&user=dora');
   await see(page, 'This is not the name of a namespace.');
   await go(page, 'sessions');
-  await see(page, 'Without a namespace');
   await page.getByRole('link', { name: 'wiki' }).click();
   await see(page, 'Sessions in wiki');
   await page.getByRole('link', { name: 'dora' }).click();
@@ -100,7 +99,21 @@ test('sessions are found and ended in one namespace', async (t) => {
   assert.equal(await count('wiki'), 1);
   await press(page, 'End all');
   await submit(page);
-  assert.deepEqual([await count('wiki'), await count('payroll'), await sessions('dora')], [0, 1, [plain]]);
+  assert.deepEqual([await count('wiki'), await count('payroll')], [0, 1]);
+});
+
+test('the sessions that an older program has stored without a namespace can be ended', async (t) => {
+  const id = 'ab'.repeat(16);
+  const lease = await cluster.grant();
+  await cluster.json('put', `/sessions/${id}`, JSON.stringify({ user: 'erin', idle_ms: 60_000, data: {} }), '--lease', lease);
+  await cluster.json('put', `/sessions-by-user/erin/${id}`, '', '--lease', lease);
+  await cluster.session('bob');
+  const page = await open(t, agent, 'sessions');
+  await see(page, 'Without a namespace');
+  await page.getByRole('link', { name: 'erin' }).click();
+  await press(page, `End ${id}`);
+  await submit(page);
+  assert.deepEqual(await cluster.json('session', 'ls', 'erin', '--no-namespace'), []);
 });
 
 test('no sample command has the name of a real job, service or user', async (t) => {

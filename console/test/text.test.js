@@ -101,13 +101,13 @@ test('services, configuration and sessions stay text', async (t) => {
   await cluster.register('web', 'a', '--tag', MARKUP, '--meta', `note=${MARKUP}`);
   await cluster.json('service', 'maintenance', 'web', 'a', '--reason', RAW);
   await cluster.json('config', 'set', 'shop', 'banner', RAW, '--note', RAW, '--author', MARKUP);
-  await cluster.json('session', 'create', MARKUP, '--data', JSON.stringify({ [RAW]: RAW }));
+  await cluster.session(MARKUP, '--data', JSON.stringify({ [RAW]: RAW }));
   const page = await open(t, agent, 'service?name=web');
   await showsAsText(page, page.locator('.output'));
   await go(page, 'set?name=shop');
   await showsAsText(page, page.locator('ol'));
   await showsAsText(page, page.locator('tbody'), '<img src=x>');
-  await go(page, `sessions?user=${encodeURIComponent(MARKUP)}`);
+  await go(page, `sessions?namespace=shop&user=${encodeURIComponent(MARKUP)}`);
   await showsAsText(page, page.locator('tbody'), '<img src=x>');
 });
 

@@ -103,14 +103,14 @@ test('the agent refuses each action with the read token', async (t) => {
 });
 
 test('the sessions token shows the sessions of a user', async (t) => {
-  const page = await open(t, agent.as('sessions'), 'sessions?user=alice');
+  const page = await open(t, agent.as('sessions'), 'sessions?namespace=shop&user=alice');
   await page.waitForResponse(/\/summary$/);
   await see(page, shop.session.id.slice(0, 12));
   await gone(page.getByText('Not connected'));
 });
 
 test('joined tokens show the pages of each', async (t) => {
-  const page = await open(t, agent.as('read,sessions'), 'sessions?user=alice');
+  const page = await open(t, agent.as('read,sessions'), 'sessions?namespace=shop&user=alice');
   await see(page, shop.session.id.slice(0, 12));
   await gone(page.getByText('read-only'));
   await visit(page, ['locks', 'locks/orders']);

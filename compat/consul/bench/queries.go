@@ -163,14 +163,14 @@ func (s system) sessionChecks() workload {
 	var sessions [sessionCount]struct{ Token string }
 	for number := range sessions {
 		var body bytes.Buffer
-		create := s.request("POST", "/api/v1/sessions", fmt.Sprintf(`{"user": "user-%d"}`, number))
+		create := s.request("POST", "/api/v1/namespaces/shop/sessions", fmt.Sprintf(`{"user": "user-%d"}`, number))
 		create.Header.Set("Content-Type", "application/json")
 		send(create, &body)
 		check(json.Unmarshal(body.Bytes(), &sessions[number]))
 	}
 	return workload{s.pids[:1], func() func(int) {
 		return func(number int) {
-			request := s.request("GET", "/api/v1/session/check", "")
+			request := s.request("GET", "/api/v1/namespaces/shop/session/check", "")
 			request.Header.Set("Cookie", "session="+sessions[number%sessionCount].Token)
 			send(request, io.Discard)
 		}

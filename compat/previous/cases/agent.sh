@@ -56,16 +56,8 @@ api GET '/v1/kv/config/shop/?recurse&consistent'
 api GET '/v1/kv/config/shop/?keys&consistent'
 api DELETE /api/v1/config/shop
 api POST /api/v1/sessions '{"user":"alice","data":{"cart":1},"idle":"1h"}'
-session=(--header "Authorization: Bearer $(tenure session create bob --idle 1h -o name)") # setup
-api GET '/api/v1/sessions?user=alice'
-api GET /api/v1/session '' "${session[@]}"
-api PATCH /api/v1/session '{"data":{"cart":2}}' "${session[@]}"
-api GET /api/v1/session/check '' "${session[@]}"
-api GET /api/v1/session/check/cart '' "${session[@]}"
-api POST /api/v1/session/rotate '' "${session[@]}"
-api DELETE "/api/v1/sessions/$(tenure session ls bob -o name)"
-api DELETE /api/v1/session '' --header "Authorization: Bearer $(tenure session create eve -o name)"
-api DELETE '/api/v1/sessions?user=alice'
+api GET '/api/v1/sessions?user=nobody'
+api DELETE '/api/v1/sessions?user=nobody'
 api GET /api/v1/session/check # fails
 tenure lease grant 1h --id 0xa1 --holder ann --on locks/a && tenure lease grant 1h --id 0xa2 --holder bob --on locks/a # setup
 api GET /api/v1/summary # shape

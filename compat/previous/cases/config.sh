@@ -44,6 +44,8 @@ tenure config set vault workers 8x --author ann
 plain tenure config set vault workers 8x --change-type --author ann || true # setup
 plain tenure config set vault password hunter --author ann # setup
 tenure config diff vault
+tenure session create eve
+export TENURE_SESSION_NAMESPACE=shop # setup
 tenure session create alice --data '{"cart":["tea"]}' --idle 1h --lifetime 9h
 token="$(plain tenure session create bob --idle 1h -o name)" # setup
 tenure session get -- "$token"

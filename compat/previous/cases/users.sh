@@ -33,9 +33,9 @@ tenure lease keepalive 0xa1 0xa2 --once --user ann:new # fails
 tenure lease keepalive 0xa2 --user ann:new # fails
 tenure lease revoke 0xa2 --user ann:new # fails
 tenure lease ls --user ann:new
-plain tenure role allow dev --sessions --read-only --user root:pw # setup
-token="$(plain tenure session create bob -o name --user root:pw)" # setup
-TENURE_USER=ann:new tenure session touch -- "$token" # fails
+plain tenure role allow dev --session-namespace shop --read-only --user root:pw # setup
+token="$(plain tenure session create bob --namespace shop -o name --user root:pw)" # setup
+TENURE_USER=ann:new tenure session touch --namespace shop -- "$token" # fails
 tenure user delete robot --user root:pw
 tenure role delete dev --user root:pw
 echo other | server auth recover --data-dir n1 --interactive=false

@@ -38,7 +38,7 @@ const route = (namespace) => (namespace ? `namespaces/${namespace}/sessions` : '
 /** @param {View} view @returns {import('../ui/parts.js').Page} */
 export function sessions(view) {
   const user = view.text('user');
-  const page = { title: t('Sessions'), command: `tenure session ls ${operand(user || 'USER')}` };
+  const page = { title: t('Sessions'), command: 'tenure session namespaces' };
   if (isEtcd()) return { ...page, body: panel(null, empty(t('This needs Tenure. The cluster runs etcd, or an older version.'))) };
   if (view.text('tab') === 'consul') {
     return { ...page, command: "tenure lease ls | grep 'consul session'", body: panel(null, toolbar(view), consulSessions(view)) };
@@ -48,7 +48,8 @@ export function sessions(view) {
   const namespace = view.text('namespace');
   if (namespace && !VALID_NAMESPACE.test(namespace))
     return { ...page, body: panel(null, toolbar(view), empty(t('This is not the name of a namespace.'))) };
-  if (namespace) page.command += ` --namespace ${namespace}`;
+  if (namespace || user)
+    page.command = `tenure session ls ${operand(user || 'USER')} ${namespace ? `--namespace ${namespace}` : '--no-namespace'}`;
   if (user) return { ...page, ...ofUser(view, namespace, user) };
   if (!namespace) return { ...page, ...directory(view) };
   return {
@@ -68,7 +69,6 @@ function directory(view) {
   }
   const hasOthers = may() && Boolean(usersWith('', '', ROWS, view.text('page')).data?.length);
   return {
-    command: 'tenure session namespaces',
     body: [
       panel(null, toolbar(view), list(live, null, null, namespaceTable)),
       hasOthers && panel(t('Without a namespace'), users(view, '')),
@@ -83,7 +83,7 @@ function ofUser(view, namespace, user) {
     ...keys(`${root(namespace)}/sessions/`),
     every: 1000,
   });
-  const ifEmpty = empty(t('This user has no session.'));
+  const ifEmpty = empty(namespace ? t('This user has no session.') : t('Enter the name of a namespace.'));
   return {
     above: namespace ? [namespace, href('sessions', { namespace })] : undefined,
     title: t('Sessions of {user}', { user: shown(user) }),

@@ -75,6 +75,19 @@ export class Cluster {
     return JSON.parse(await this.spawn('-o', 'json', ...args).output());
   }
 
+  /** Creates a web session in the namespace `shop`. */
+  session(user, ...flags) {
+    return this.json('session', 'create', user, '--namespace', 'shop', ...flags);
+  }
+
+  /** Starts an agent that has a strict cache of the web sessions in `shop`. */
+  async strictAgent(...flags) {
+    await this.json('cache', 'allow', '/web-sessions/shop/sessions/');
+    const { token } = await this.session('ann');
+    const agent = await this.agent('--strict-sessions', ...flags);
+    await fetch(`${agent.origin}/api/v1/namespaces/shop/session/check`, { headers: { Authorization: `Bearer ${token}` } });
+  }
+
   async gateway(route, request) {
     const api = route.startsWith('leases/') ? 'tenure/v1' : 'v3';
     const response = await fetch(`${this.members[0].url}/${api}/${route}`, { method: 'POST', body: JSON.stringify(request) });

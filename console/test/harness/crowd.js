@@ -57,9 +57,8 @@ export async function crowd(cluster, agent) {
   await cluster.json('config', 'set', 'damaged', 'workers', '4');
   await cluster.put('/config/damaged', '{oops');
   await cluster.json('session', 'create', 'zelda', '--namespace', 'CustomerPortalEU'.repeat(4));
-  await cluster.json('cache', 'allow', '/sessions/');
   await cluster.json('cache', 'allow', `registry/production/${TEAM}/`);
-  await cluster.agent('--strict-sessions', '--node', 'ip-10-42-17-1.eu-central-1.compute.internal');
+  await cluster.strictAgent('--node', 'ip-10-42-17-1.eu-central-1.compute.internal');
   await cluster.spawn('cron', 'run', TEAM, '--every', '0,15,30,45 3 1 1 *', '--host', pod(1), '--', 'true').prints(/runs next/);
   const hex = (id) => BigInt(id).toString(16).padStart(16, '0');
   return [

@@ -17,7 +17,7 @@ export async function fill(cluster) {
     cluster.register('web', 'web-1', '--tag', LONG),
     cluster.register('web', `web-${LONG}`),
     cluster.json('session', 'create', 'alice', '--namespace', 'payroll'),
-    cluster.json('session', 'create', 'alice', '--data', JSON.stringify({ cart: LONG })),
+    cluster.session('alice', '--data', JSON.stringify({ cart: LONG })),
     cluster.json('config', 'set', 'shop', 'workers', '4'),
     cluster.put('shop/motto', JSON.stringify({ text: LONG })),
     cluster.put(`shop/${LONG}`, Buffer.from([0, 255])),
@@ -50,9 +50,9 @@ export async function fill(cluster) {
     ['set?name=shop', 'overridden'],
     ['jobs', 'report'],
     ['job?name=report', 'exit code 1'],
-    ['sessions', 'alice'],
+    ['sessions', 'payroll'],
     ['sessions?namespace=payroll', 'alice'],
-    ['sessions?user=alice', 'cart'],
+    ['sessions?namespace=shop&user=alice', 'cart'],
     ['keys?prefix=shop/', 'motto'],
     ['key?key=shop/motto', 'Created at revision'],
     [`key?key=shop/${LONG}`, '00 ff'],
@@ -60,7 +60,7 @@ export async function fill(cluster) {
     ['clients', '127.0.0.1'],
     ['cluster', 'Cluster ID'],
   ];
-  const [session] = await cluster.json('session', 'ls', 'alice');
+  const [session] = await cluster.json('session', 'ls', 'alice', '--namespace', 'shop');
   /** The view and the button of each dialog that one member has, and the fields that lead to its second step. */
   const dialogs = [
     [`lease?id=${holder}`, 'Revoke'],
@@ -75,8 +75,8 @@ export async function fill(cluster) {
     ['set?name=shop', 'Edit workers'],
     ['set?name=shop', 'Delete'],
     ['set?name=shop', 'End override banner'],
-    ['sessions?user=alice', `End ${session.id}`],
-    ['sessions?user=alice', 'End all'],
+    ['sessions?namespace=shop&user=alice', `End ${session.id}`],
+    ['sessions?namespace=shop&user=alice', 'End all'],
     ['key?key=shop/motto', 'Edit'],
     ['key?key=shop/motto', 'Delete'],
     ['cluster', 'Download a backup'],

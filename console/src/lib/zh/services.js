@@ -51,6 +51,7 @@ export const SERVICES = {
   Namespace: '命名空间',
   'Session namespaces': '会话命名空间',
   'Sessions in {namespace}': '{namespace} 中的会话',
+  'Enter the name of a namespace.': '请输入命名空间的名称。',
   'Without a namespace': '未设置命名空间',
   'This is not the name of a namespace.': '这不是有效的命名空间名称。',
   'The namespaces cannot be listed. Enter the name of one.': '无法列出命名空间，请直接输入名称。',
