@@ -314,3 +314,15 @@ func TestAStrictCacheWithoutALeaseIgnoresItsCopy(t *testing.T) {
 	equal(t, string(must(cache.List(ctx, "c/"))(t)[0].Value), "new")
 	equal(t, string(must(cache.GetOrFill(ctx, "c/k", time.Hour, nil))(t)), "new")
 }
+
+func TestTheFilesForTLSComeFromTheEnvironmentWithTheEndpoints(t *testing.T) {
+	for _, name := range []string{"TENURE_CACERT", "TENURE_CERT", "TENURE_CERT_KEY"} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv(name, "missing.pem")
+			t.Setenv("TENURE_ENDPOINTS", "127.0.0.1:1")
+			fails(t, errOf(tenure.Connect(clientv3.Config{})), tenure.ErrInvalid)
+			t.Setenv("TENURE_ENDPOINTS", "http://127.0.0.1:1")
+			must(tenure.Connect(clientv3.Config{}))(t).Close()
+		})
+	}
+}

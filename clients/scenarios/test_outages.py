@@ -139,7 +139,7 @@ def test_a_lock_call_with_a_timeout_reports_an_outage(start, new_proxy, language
     drivers = [start(language, endpoints=proxy.addresses) for language in languages]
     for driver in drivers:
         driver.open()
-    with proxy.silent():
+    with proxy.down():
         for driver in drivers:
             driver.send("lock", name=f"{name}-{driver}", timeout_ms=1000)
         for driver in drivers:

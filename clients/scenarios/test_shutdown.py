@@ -61,7 +61,8 @@ def test_closing_sends_pending_touches(servers, start, language):
 
 
 def test_closing_does_not_hand_over_a_lock_that_another_thread_holds(servers, start, languages, name):
-    holders = [start(language, "--close-timeout-ms", "200") for language in languages]
+    """A client in Rust has no call to close it. Its locks last as long as their owners keep them."""
+    holders = [start(each, "--close-timeout-ms", "200") for each in languages if each != "rust"]
     for holder in holders:
         lease = holder.open()
         holder.call("enqueue", name=f"{name}-{holder}")

@@ -118,3 +118,13 @@ def client(server, caplog, monkeypatch):
         yield client
     records = caplog.get_records("call") + caplog.records
     assert not [record for record in records if record.name != "tenure" or record.levelno > logging.WARNING]
+
+
+@pytest.fixture
+def without_write_ids(monkeypatch):
+    """As behind etcd's proxy."""
+
+    async def no_count(*_):
+        return None
+
+    monkeypatch.setattr("tenure._net.cluster.Cluster._receipt_count", no_count)

@@ -182,6 +182,23 @@ def background(work):
     assert bool(client.leader("a")) == is_held and bool(client.get("k")) == ("put" in code)
 
 
+def test_a_plain_sigterm_lets_a_leader_finish_and_releases_its_lock(client, server):
+    program = """
+import os, signal, sys, tenure
+tenure._locks.acquisition.CLEANUP_TIMEOUT = 60
+def work(leadership):
+    signal.raise_signal(signal.SIGTERM)
+    leadership.wait_lost()
+    leadership.put("k", "finished")
+if os.fork():
+    print(os.waitstatus_to_exitcode(os.wait()[1]))
+else:
+    tenure.Client(sys.argv[1], timeout=60, close_timeout=600).lead("a", work, ttl=600)
+"""
+    assert python(program, *server.addresses) == "-15\n"
+    assert client.get("k") and not client.leader("a")
+
+
 def test_close_cancels_async_functions_and_waits_for_their_cleanup(client, server):
     async def scenario(aio):
         async def work(_=None):

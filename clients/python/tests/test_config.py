@@ -222,5 +222,6 @@ def test_a_reader_recovers_from_a_lack_of_memory(client, monkeypatch):
         until(lambda: shop.latest()["a"] == 2)
 
 
-def test_a_rounded_number_causes_a_warning(caplog):
-    assert config.Config({"id": 2**53 + 1}, 0).get("id", type=float) == 2**53 and "id is rounded" in caplog.text
+def test_a_number_that_would_be_rounded_is_an_error():
+    with pytest.raises(config.ConfigError, match="cannot hold the value of id"):
+        config.Config({"id": 2**53 + 1}, 0).get("id", type=float)

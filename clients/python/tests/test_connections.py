@@ -7,12 +7,13 @@ import logging
 import operator
 import socket
 import socketserver
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import pytest
-from conftest import Cluster, until
+from conftest import BIN, Cluster, python, until
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import StreamEnded
@@ -194,3 +195,13 @@ def test_a_watch_keeps_its_connection_when_authentication_is_enabled(tmp_path, m
             cluster.cli("--user=root:secret", "put", "k", "v")
             until(lambda: cache.get("k"))
             assert not replaced
+
+
+def test_the_files_for_tls_come_from_the_environment_with_the_endpoints(tmp_path):
+    subprocess.run([BIN, "cert", "init", "n=127.0.0.1", "--dir", tmp_path], check=True, capture_output=True)
+    ca, cert, key = (str(tmp_path / name) for name in ("ca.pem", "n.pem", "n.key"))
+    flags = ["--cert-file", cert, "--key-file", key, "--client-cert-auth", "--trusted-ca-file", ca]
+    with Cluster(tmp_path, 1, flags, "https", ["--cacert", ca, "--cert", cert, "--key", key]) as secured:
+        variables = {"TENURE_CACERT": ca, "TENURE_CERT": cert, "TENURE_CERT_KEY": key}
+        program = "import tenure; print(tenure.Client(timeout=60).get('k'))"
+        assert python(program, TENURE_ENDPOINTS=secured.addresses[0], **variables) == "None\n"

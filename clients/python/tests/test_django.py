@@ -73,7 +73,8 @@ def test_login_and_logout(client, server):
     browser.get("/login")
     assert browser.get("/").content == b"alice tea" and web_sessions().get(anonymous) is None
     (session,) = web_sessions().of_user("1")
-    assert session.idle == settings.SESSION_COOKIE_AGE and session.id in server.cli("session", "ls", "1", "--namespace=project").stdout
+    assert session.idle == settings.SESSION_COOKIE_AGE
+    assert session.id in server.cli("session", "ls", "1", "--namespace=project").stdout
     call_command("clearsessions")
     assert browser.get("/").content == b"alice tea"
     browser.get("/logout")

@@ -53,5 +53,5 @@ def test_pings_disturb_no_watch(proxy, wiretap, hasty_streams):
 
 def test_writes_have_no_id(proxy, wiretap):
     with tenure.Client(proxy, timeout=TIMEOUT) as client:
-        client._runner.block(client._core.write(tenure._kv.txn([], [tenure.Put("k", "v")])))
+        client.put("k", "v")
         assert client.get("k").version == 1 and not wiretap.writes()

@@ -36,7 +36,7 @@ def test_a_hung_member_costs_no_lease_and_stalls_no_waiter(tmp_path):
             assert next(watch).kv.value == b"v"
 
 
-def test_a_member_that_answers_without_current_data_gets_no_write(tmp_path):
+def test_a_member_that_answers_without_current_data_gets_no_write(tmp_path, without_write_ids):
     with Cluster(tmp_path, 3) as cluster, cluster.client(timeout=2) as client:
         cluster.pause(1)
         cluster.pause(2)
@@ -88,7 +88,7 @@ def test_an_unreachable_cluster_is_named():
                 call()
 
 
-def test_a_write_without_an_answer_is_not_repeated(client, monkeypatch):
+def test_a_write_without_an_answer_is_not_repeated(client, monkeypatch, without_write_ids):
     call = Member.call
 
     async def lose_answer(member, method, request, kind, **options):

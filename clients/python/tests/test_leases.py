@@ -48,8 +48,9 @@ def test_a_batch_reports_each_refusal(client):
     assert first.loss.cause is Cause.UNCLAIMED
 
 
-def test_a_resource_is_held_even_if_no_holder_is_named(client):
-    client.put("r/1", "a holder without a lease")
+def test_data_below_a_resource_does_not_hold_it(client):
+    client.put("r/1", "paid")
+    client.grant(LeaseSpec(resource="r"))
     with pytest.raises(tenure.ResourceHeld, match="resource r is held"):
         client.grant(LeaseSpec(resource="r"))
 

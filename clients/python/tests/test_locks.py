@@ -107,13 +107,15 @@ def test_the_cluster_refuses_the_writes_of_a_holder_that_has_not_heard_of_its_lo
     assert client.get("k") is None
 
 
-def test_a_waiter_whose_key_is_deleted_fails(client):
+def test_a_waiter_whose_key_is_deleted_queues_again(client):
     session = client.session(60)
-    with ThreadPoolExecutor() as pool, client.lock("a", ttl=60):
-        waiter = pool.submit(session.lock, "a")
-        queue_has(client, 2)
-        client.delete(f"a/{session.id:x}")
-        assert isinstance(waiter.exception(), tenure.LockLost)
+    with ThreadPoolExecutor() as pool:
+        with client.lock("a", ttl=60):
+            waiter = pool.submit(session.lock, "a")
+            queue_has(client, 2)
+            client.delete(f"a/{session.id:x}")
+            queue_has(client, 2)
+        waiter.result().release()
 
 
 def test_a_keyboard_interrupt_leaves_no_claim(client):

@@ -16,7 +16,7 @@ def test_a_limited_user_with_tls(tmp_path):
     with Cluster(tmp_path, 1, [f"--cert-file={cert}", f"--key-file={key}"], "https", [f"--cacert={ca}"]) as cluster:
         for name in "shop", "secrets":
             cluster.cli("config", "set", name, "a", "1")
-        cluster.cli("role", "allow", "shop", "--service=web", "--config=shop", "--sessions")
+        cluster.cli("role", "allow", "shop", "--service=web", "--config=shop", "--session-namespace=shop")
         cluster.cli("user", "add", "root", "--no-password", "--role", "root")
         cluster.cli("user", "add", "shop:secret", "--role", "shop")
         cluster.cli("auth", "enable")

@@ -252,7 +252,7 @@ def test_a_large_request_has_more_time(client, wiretap, revoke_leftovers):
     assert times[1] - times[0] >= 2
 
 
-def test_a_forgotten_connection_gets_no_write_and_no_large_request(client, wiretap):
+def test_a_forgotten_connection_gets_no_write_and_no_large_request(client, wiretap, without_write_ids):
     for call in lambda: client.put("k", "v"), lambda: client.get(bytes(100_000)):
         forgotten = client._core.cluster.current.calls._usable()
         forgotten.data_received, forgotten.heard_at = lambda _: None, now() - 5

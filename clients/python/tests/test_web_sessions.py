@@ -6,7 +6,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import TIMEOUT, Cluster, python, until
+from conftest import TIMEOUT, Cluster, until
 
 import tenure
 from tenure._core import Core
@@ -26,15 +26,20 @@ def lease_of(client, session):
 
 def test_sessions_are_shared_with_the_program(sessions, server):
     token, session = sessions.create("a/b%日本", {"cart": ["tea"]}, idle=600, lifetime=3600)
-    theirs = json.loads(server.cli("-ojson", "session", "get", token).stdout)
+    theirs = json.loads(server.cli("-ojson", "session", "--namespace=shop", "get", token).stdout)
     assert (theirs["id"], theirs["user"], theirs["data"]) == (session.id, "a/b%日本", {"cart": ["tea"]})
-    assert session.id in server.cli("session", "ls", "a/b%日本").stdout and sessions.of_user("a") == []
+    assert (
+        session.id in server.cli("session", "--namespace=shop", "ls", "a/b%日本").stdout and sessions.of_user("a") == []
+    )
 
-    other = server.cli("session", "create", "a/b%日本", "--idle=10m").stdout.strip()
+    other = server.cli("session", "--namespace=shop", "create", "a/b%日本", "--idle=10m").stdout.strip()
     assert sessions.get(other).idle == 600
     assert sessions.of_user("a/b%日本") == sorted([session, sessions.get(other)], key=lambda one: one.id)
     assert sessions.end_all("a/b%日本") == 2
-    assert server.cli("session", "get", other, check=False).returncode != 0 and sessions.get(token) is None
+    assert (
+        server.cli("session", "--namespace=shop", "get", other, check=False).returncode != 0
+        and sessions.get(token) is None
+    )
 
 
 def test_only_a_token_finds_a_session(client, sessions):
@@ -134,7 +139,7 @@ def test_bad_arguments(client, sessions, options, words):
 
 
 def test_rust_reads_the_deepest_data(sessions, server):
-    server.cli("session", "get", sessions.create(data=nested(126))[1].id)
+    server.cli("session", "--namespace=shop", "get", sessions.create(data=nested(126))[1].id)
 
 
 def test_a_damaged_session_is_reported_and_can_be_ended(client, sessions):

@@ -1,4 +1,6 @@
-"""The writes of recipes are repeated, and applied once."""
+"""Writes are repeated, and applied once."""
+
+import math
 
 import pytest
 from conftest import TIMEOUT, Cluster, until
@@ -35,6 +37,12 @@ def lossy(wiretap):
 
     wiretap.on_call = lose
     return firsts
+
+
+def forget_count(client):
+    """The fixture has written already."""
+    member = client._core.cluster.current
+    member.receipt_count, member.counted_at = None, -math.inf
 
 
 def increment(content):
@@ -78,20 +86,19 @@ def test_asyncio_writes_once(client, server, lossy):
 
 def test_a_reserved_grant_of_a_limited_user_has_a_receipt(tmp_path, lossy):
     with Cluster(tmp_path) as cluster:
-        cluster.cli("role", "allow", "shop", "--sessions")
+        cluster.cli("role", "allow", "shop", "--session-namespace=shop")
         cluster.cli("user", "add", "root", "--no-password", "--role", "root")
         cluster.cli("user", "add", "shop:secret", "--role", "shop")
         cluster.cli("auth", "enable")
         with cluster.client(user="shop", password="secret") as client:
-            client.grant(tenure.LeaseSpec(600, keys={"/sessions/k": "v"}, reserved=True))
+            client.grant(tenure.LeaseSpec(600, keys={"/web-sessions/shop/k": "v"}, reserved=True))
             assert len(lossy) == 1 and client._core.cluster.current.receipt_count == 1
 
 
-def test_own_writes_and_locks_have_no_id(client, wiretap):
+def test_own_writes_are_applied_once_and_locks_need_no_id(client, lossy):
     with client.lock("a", ttl=600) as lock:
         lock.put("k", "v")
-    client.delete("k")
-    assert not wiretap.writes() and not wiretap.calls("Status")
+    assert client.get("k").version == 1 and client.delete("k") and len(lossy) == 2
 
 
 def test_the_deadline_counts_from_the_first_attempt(client, wiretap):
@@ -101,6 +108,7 @@ def test_the_deadline_counts_from_the_first_attempt(client, wiretap):
 
 
 def test_a_write_that_is_out_of_date_starts_again(client, wiretap):
+    forget_count(client)
     wiretap.spoil("Grant", OUT_OF_DATE)
     client.put("k", "v", ttl=600)
     assert len({tapped.metadata[WRITE_ID] for tapped in wiretap.writes()}) == 2 <= len(wiretap.calls("Status"))
@@ -137,6 +145,7 @@ def test_a_refusal_says_nothing_about_an_earlier_attempt(client, wiretap, second
 def test_without_support_a_write_is_sent_once(client, wiretap, monkeypatch, hide):
     monkeypatch.setattr("tenure._net.writes.SUPPORT_AGE_MAX", 600)
     wiretap.on_call = lambda tapped: tapped.method.endswith("Status") and hide(tapped)
+    forget_count(client)
     client.put("k", "v", ttl=600)
     wiretap.spoil("Grant", Tapped.lose_response)
     with pytest.raises(tenure.OutcomeUnknown):
@@ -163,7 +172,7 @@ def test_an_endpoint_without_support_gets_no_repeat(client, server, wiretap, mon
     assert {tapped.endpoint for tapped in wiretap.calls("Grant")} == {direct}
 
 
-def test_an_own_write_that_a_lagging_member_refuses_is_sent_again(client, wiretap):
+def test_an_own_write_that_a_lagging_member_refuses_is_sent_again(client, wiretap, without_write_ids):
     faults = [refusal(Code.UNAVAILABLE, "there is no connection available")]
     wiretap.on_call = lambda tapped: tapped.call.once and faults and faults.pop()(tapped)
     client.put("k", "v")

@@ -128,7 +128,7 @@ impl Candidate {
                     if session.is_closed() {
                         return led;
                     }
-                    end_term(session).await;
+                    end_term(session, !self.shutdown.is_set()).await;
                     led
                 }
                 Err(error) => Err(error.into()),
@@ -197,19 +197,19 @@ impl Drop for Term<'_> {
 }
 
 /// The program may exit after the loop, so this waits for the release, unless the session is lost.
-async fn end_term(session: Session) {
+async fn end_term(session: Session, has_next_term: bool) {
     let remaining = session.remaining();
     // Clones of the session must not keep renewing it if the release fails.
     session.abandon();
     if !remaining.is_zero() {
         let _ = time::timeout(remaining, session.close()).await;
-        return;
+    } else if has_next_term {
+        // Leases gain time in an outage, so the next term would wait for this one. Work that still runs is covered for the whole TTL.
+        tokio::spawn(async move {
+            time::sleep(session.promised_until().remaining()).await;
+            session.release().await
+        });
     }
-    // Leases gain time in an outage, so the next term would wait for this one. Work that still runs is covered for the whole TTL.
-    tokio::spawn(async move {
-        time::sleep(session.promised_until().remaining()).await;
-        session.release().await
-    });
 }
 
 /// Whether a new campaign can succeed after this error.

@@ -12,8 +12,8 @@ import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
 /**
- * One call that acquires a lock. It enters the queue again if the holder chooses a later waiter as its successor, or if the client's own
- * session is lost during the wait.
+ * One call that acquires a lock. It enters the queue again if the holder chooses a later waiter as its successor, if its claim is
+ * deleted, or if the client's own session is lost during the wait.
  */
 final class LockCall {
     final boolean hasTimeout;
@@ -81,7 +81,10 @@ final class LockCall {
             }
             return denied.refusesChildren;
         }
-        return error instanceof Wait.PassedOver || (error instanceof LeaseLostException && sessions.replacesLost());
+        if (error instanceof LeaseLostException) {
+            return sessions.replacesLost() || ((LeaseLostException) error).loss().kind() == Loss.Kind.CLAIM_DELETED;
+        }
+        return error instanceof Wait.PassedOver;
     }
 
     private void begin(Acquisition acquisition) {
