@@ -137,7 +137,11 @@ const PAGES = [
     '.facts',
     (mark) => cluster.spawn('cron', 'run', 'report', '--every', '0 3 * * *', '--host', mark, '--', 'true').prints(/runs next/),
   ],
-  ['sessions?namespace=shop&user=alice', 'tbody tr', command((mark) => ['session', 'create', 'alice', '--namespace=shop', '--data', JSON.stringify({ mark })])],
+  [
+    'sessions?namespace=shop&user=alice',
+    'tbody tr',
+    command((mark) => ['session', 'create', 'alice', '--namespace=shop', '--data', JSON.stringify({ mark })]),
+  ],
   ['keys', 'tbody tr', put((mark) => mark)],
   ['keys?prefix=data/', 'tbody tr', put((mark) => `data/${mark}`)],
   ['key?key=data/0/0', 'pre', put(() => 'data/0/0')],
