@@ -120,7 +120,7 @@ test('no sample command has the name of a real job, service or user', async (t) 
   cluster.spawn('cron', 'run', 'yearly', '--every', '0 3 1 1 *', '--', 'true');
   const page = await open(t, agent, 'job?name=yearly');
   await see(page, '0 3 1 1 *');
-  for (const view of ['job?name=yearly', 'service?name=dead', 'sessions?user=carol']) {
+  for (const view of ['job?name=yearly', 'service?name=dead', 'sessions?namespace=shop&user=carol']) {
     await go(page, view);
     await see(page.locator('.empty'), /has no/);
     assert.equal(await page.locator('.empty .command').count(), 0, view);
