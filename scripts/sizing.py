@@ -12,8 +12,6 @@ Options reduce a load that this machine cannot carry, and the output names them.
 missed, and 2 if memory, disk space or file descriptors do not suffice.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json
@@ -32,9 +30,7 @@ from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import NoReturn, TypeVar
-
-T = TypeVar("T")
+from typing import NoReturn
 
 MIB = 1 << 20
 SIZES = {
@@ -290,7 +286,7 @@ class Cluster:
             if process.exit_code() is not None and not self.result(process.name).exists():
                 sys.exit(f"{process.name} has exited with {process.exit_code()}")
 
-    def wait_until(self, what: str, find: Callable[[], T | None], timeout_s: float = 300) -> T:
+    def wait_until[T](self, what: str, find: Callable[[], T | None], timeout_s: float = 300) -> T:
         end = time.monotonic() + timeout_s
         while not (found := find()):
             self.check()

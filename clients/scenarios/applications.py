@@ -26,7 +26,7 @@ class Application:
     def wait_until_ready(self) -> None:
         self._process.wait_for(f"{self} to listen", lambda: self.request("GET /ready") is not None)
 
-    def without_cookies(self) -> "Application":
+    def without_cookies(self) -> Application:
         """Another browser for the same process."""
         other = copy.copy(self)
         other.cookies = {}

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-Event = dict[str, Any]
+type Event = dict[str, Any]
 
 # Only a failing test waits this long.
 DEADLINE_SECONDS = 60

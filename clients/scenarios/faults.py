@@ -13,7 +13,7 @@ from servers import Servers
 
 # A fault is a generator. It first yields a function that returns the endpoints for one more client. Then it yields when
 # the failure has begun. The rest runs after the recipes. `cleanup` ends the failure.
-Fault = Iterator[Callable[[], Sequence[str]] | None]
+type Fault = Iterator[Callable[[], Sequence[str]] | None]
 
 
 def none(servers: Servers, cleanup: ExitStack) -> Fault:

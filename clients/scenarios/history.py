@@ -6,7 +6,7 @@ from itertools import pairwise
 
 from drivers import Event
 
-History = Mapping[str, Sequence[Event]]
+type History = Mapping[str, Sequence[Event]]
 
 
 @dataclass(frozen=True, order=True)

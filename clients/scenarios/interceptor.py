@@ -15,7 +15,7 @@ WRITES = {"Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Grant", "Gr
 # All other methods are forwarded as streams, which takes longer.
 READS = {"Range", "Status", "List"}
 
-Metadata = tuple[tuple[str, str | bytes], ...]
+type Metadata = tuple[tuple[str, str | bytes], ...]
 
 
 class Interceptor:

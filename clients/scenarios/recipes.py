@@ -13,7 +13,7 @@ from applications import Application
 from drivers import DEADLINE_SECONDS, Driver
 from servers import Servers
 
-Steps = Iterator[None]
+type Steps = Iterator[None]
 
 # The default of the libraries.
 TTL_MS = 10_000

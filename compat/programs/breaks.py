@@ -9,7 +9,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-Breaks = dict[str, dict[str, list[str]]]
+type Breaks = dict[str, dict[str, list[str]]]
 
 
 def read(table: str, changelog: str) -> Breaks:

@@ -72,7 +72,7 @@ class Cluster:
             f"--initial-cluster-token={self.directory.name}",
         ]
 
-    def start(self) -> "Cluster":
+    def start(self) -> Cluster:
         """Starts the members that do not run, and waits until all are ready."""
         for member in self.members:
             if member not in self._running:

@@ -13,7 +13,7 @@ from waiting import DEADLINE_SECONDS
 
 
 @contextmanager
-def boot(processes: Processes, root: Path) -> Iterator["Container"]:
+def boot(processes: Processes, root: Path) -> Iterator[Container]:
     """Runs the system in `root`, without changing this directory."""
     assert os.geteuid() == 0, "only root can start a container"
     assert shutil.which("systemd-nspawn"), "systemd-nspawn is missing: apt-get install systemd-container"

@@ -16,7 +16,7 @@ from typing import Any
 from cluster import Cluster, members
 from processes import Processes
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 
 # The most leases or keys in one grant.
 BATCH = 10_000

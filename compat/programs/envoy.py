@@ -22,7 +22,7 @@ class Envoy:
     admin_port: int
 
     @staticmethod
-    def start(processes: Processes, bootstrap: str, more: Mapping[str, Any] = {}) -> "Envoy":
+    def start(processes: Processes, bootstrap: str, more: Mapping[str, Any] = {}) -> Envoy:
         """`bootstrap` is JSON or YAML. Envoy merges `more` into it, and appends to its lists."""
         admin_port = free_port()
         file = processes.directory / f"envoy-{admin_port}.yaml"
@@ -31,7 +31,7 @@ class Envoy:
         process = processes.start("envoy", "envoy", "-c", file, "--config-yaml", merged, "--disable-hot-restart", "--concurrency", "1")
         return Envoy(process, admin_port).wait_until_ready()
 
-    def wait_until_ready(self) -> "Envoy":
+    def wait_until_ready(self) -> Envoy:
         self.process.wait_for("Envoy to be ready", lambda: self._get("/ready").ok)
         return self
 

@@ -27,7 +27,7 @@ class Load:
         self._stop = threading.Event()
         self._threads = [threading.Thread(target=self._send, args=[port]) for _ in range(connection_count)]
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         for thread in self._threads:
             thread.start()
         return self

@@ -8,12 +8,10 @@ import subprocess
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from waiting import DEADLINE_SECONDS, wait_for
 
-T = TypeVar("T")
-Word = str | Path
+type Word = str | Path
 
 
 def run(*command: Word, stdin: str = "") -> str:
@@ -51,7 +49,7 @@ class Process:
     def running(self) -> bool:
         return self.child.poll() is None
 
-    def wait_for(self, what: str, attempt: Callable[[], T | None]) -> T:
+    def wait_for[T](self, what: str, attempt: Callable[[], T | None]) -> T:
         """Waits for a condition, but fails at once if the process exits."""
 
         def while_running() -> T | None:

@@ -5,7 +5,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import requests
 
@@ -13,8 +13,6 @@ from cluster import Cluster, members
 from ports import free_port
 from processes import Process, Processes, run
 from waiting import DEADLINE_SECONDS
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -78,7 +76,7 @@ class Registry(ABC):
         """Sets the key config/APP/ITEM."""
 
     @abstractmethod
-    def pick(self, *, consul: T, tenure: T) -> T:
+    def pick[T](self, *, consul: T, tenure: T) -> T:
         """Chooses between the expectations of a difference from Consul."""
 
     @abstractmethod
@@ -124,7 +122,7 @@ class Tenure(Registry):
     def configure(self, app: str, item: str, value: str) -> None:
         run("tenure", "config", "set", f"--endpoints={self.cluster.endpoints}", app, item, value)
 
-    def pick(self, *, consul: T, tenure: T) -> T:
+    def pick[T](self, *, consul: T, tenure: T) -> T:
         return tenure
 
     def token(self, agent: Agent, *roles: str) -> str:
@@ -173,7 +171,7 @@ class Consul(Registry):
     def configure(self, app: str, item: str, value: str) -> None:
         run("consul", "kv", "put", f"-http-addr={self.agent.url}", f"config/{app}/{item}", value)
 
-    def pick(self, *, consul: T, tenure: T) -> T:
+    def pick[T](self, *, consul: T, tenure: T) -> T:
         return consul
 
     def token(self, agent: Agent, *roles: str) -> str:

@@ -64,7 +64,12 @@ def test_no_request_gets_status_500(processes, tenure):
     assert code == 0
 
     metrics = tenure.agent.get("/metrics").text
-    for route in ("/v1/agent/check/update/{*check}", "/api/v1/namespaces/{namespace}/session/rotate", "/api/v1/config/{app}", "/v1/session/renew/{session}"):
+    for route in (
+        "/v1/agent/check/update/{*check}",
+        "/api/v1/namespaces/{namespace}/session/rotate",
+        "/api/v1/config/{app}",
+        "/v1/session/renew/{session}",
+    ):
         assert any(f'"{route}"' in line and '"200"' in line for line in metrics.splitlines()), f"{route} never succeeded"
     failed = [line for line in metrics.splitlines() if '"500"' in line]
     assert all(re.search('"/v1/(session|kv|agent/force-leave)/', line) for line in failed), failed

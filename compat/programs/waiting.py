@@ -3,15 +3,12 @@
 import subprocess
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # Only a failing test waits this long, so it can be generous enough for a busy machine.
 DEADLINE_SECONDS = 180
 
 
-def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, attempt: Callable[[], T | None]) -> T:
     """Repeats `attempt` until it returns a true value. A failed request or command counts as "not yet"."""
     deadline = time.monotonic() + DEADLINE_SECONDS
     failure = None

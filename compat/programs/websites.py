@@ -25,7 +25,7 @@ class Website:
         self.process = processes.start("website", *server)
         wait_for_port(self.process, self.port)
 
-    def register(self, agent: Agent, drop_after: str = "10m") -> "Website":
+    def register(self, agent: Agent, drop_after: str = "10m") -> Website:
         run("sh", "-ec", snippet("Register with curl", {"8500": agent.port, "8080": self.port, "10m": drop_after}))
         return self
 

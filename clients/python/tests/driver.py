@@ -13,14 +13,13 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 import tenure
 from tenure import Cause, config, services
 from tenure.web_sessions import Content, WebSessions
 
-T = TypeVar("T")
-Reply = dict[str, object] | None
+type Reply = dict[str, object] | None
 
 KINDS: dict[str, tuple[type[Exception], ...]] = {
     "timeout": (tenure.LockTimeout, tenure.ResourceHeld),
@@ -58,7 +57,7 @@ def background(function: Callable[[], None]) -> None:
     threading.Thread(target=run, daemon=True).start()
 
 
-def concurrently(count: int, function: Callable[[], T]) -> list[T]:
+def concurrently[T](count: int, function: Callable[[], T]) -> list[T]:
     """The threads of a pool would delay the exit while they wait."""
 
     def run(result: Future[T]) -> None:
@@ -73,7 +72,7 @@ def concurrently(count: int, function: Callable[[], T]) -> list[T]:
     return [result.result() for result in results]
 
 
-def existing(found: T | None) -> T:
+def existing[T](found: T | None) -> T:
     if found is None:
         raise LookupError("the web session has ended")
     return found

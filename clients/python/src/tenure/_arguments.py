@@ -3,12 +3,10 @@
 import math
 import sys
 from collections.abc import Iterable
-from typing import TypeVar
 
 from .errors import InvalidArgument
 
-Text = str | bytes
-_T = TypeVar("_T")
+type Text = str | bytes
 
 
 def text(what: str, value: str) -> str:
@@ -75,7 +73,7 @@ def lease_id(value: int) -> int:
     return number("lease (the `id` of a session)", value, -(2**63))
 
 
-def several(what: str, values: Iterable[_T]) -> list[_T]:
+def several[T](what: str, values: Iterable[T]) -> list[T]:
     if not isinstance(values, Iterable):
         raise InvalidArgument(f"{what} must be a list, not {type(values).__name__}")
     return list(values)

@@ -45,7 +45,7 @@ class CallSite:
     readers: dict[object, int]
 
     @staticmethod
-    def current() -> "CallSite":
+    def current() -> CallSite:
         frame = caller()
         calling = frame and (id(frame), frame.f_code)
         while frame and not frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
@@ -53,7 +53,7 @@ class CallSite:
         readers = stack(frame.f_back) if frame and frame.f_back else {}
         return CallSite(Owner.current(), calling, frame and (id(frame), frame.f_code), readers)
 
-    def find_start(self, starts: Sequence["CallSite"]) -> int:
+    def find_start(self, starts: Sequence[CallSite]) -> int:
         """The index of the block that ends here. `starts` has the oldest block first."""
 
         def rank(at: int) -> tuple[int, ...]:

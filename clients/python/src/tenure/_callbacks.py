@@ -14,7 +14,7 @@ from ._runtime.log import LOGGER
 from ._runtime.runner import within
 from .errors import Cause, Loss
 
-Launch = Callable[[host.Action], object]
+type Launch = Callable[[host.Action], object]
 
 # The tasks of callbacks. asyncio keeps only weak references to them.
 _TASKS: set[asyncio.Task[None]] = set()

@@ -50,7 +50,7 @@ class Cores:
         self._is_closed = False
         atexit.register(self.close)
 
-    def local(self) -> "Core":
+    def local(self) -> Core:
         if core := self._by_pid.get(os.getpid()):
             return core
         if self._is_closed:

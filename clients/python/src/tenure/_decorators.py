@@ -15,29 +15,27 @@ from collections.abc import (
     Iterator,
 )
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import Any, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Protocol, overload
 
 from . import _arguments as arguments
 from ._arguments import Text
 from ._handles import LockBase
 from .errors import InvalidArgument, LockLost
 
-_T = TypeVar("_T")
-_P = ParamSpec("_P")
-_G = TypeVar("_G", bound=AsyncIterable[Any] | AbstractAsyncContextManager[Any])
-
-_Function = Callable[..., Any]
-_Name = Text | Callable[..., Text]
+type _Function = Callable[..., Any]
+type _Name = Text | Callable[..., Text]
 # These take the lock with a name. The second returns an `aio.Opening`.
-_Take = Callable[[Text], AbstractContextManager[LockBase, None]]
-_TakeAsync = Callable[[Text], Any]
+type _Take = Callable[[Text], AbstractContextManager[LockBase, None]]
+type _TakeAsync = Callable[[Text], Any]
 
 
 class AsyncDecorator(Protocol):
     @overload
-    def __call__(self, function: Callable[_P, Awaitable[_T]], /) -> Callable[_P, Coroutine[Any, Any, _T]]: ...
+    def __call__[**P, T](self, function: Callable[P, Awaitable[T]], /) -> Callable[P, Coroutine[Any, Any, T]]: ...
     @overload
-    def __call__(self, function: Callable[_P, _G], /) -> Callable[_P, _G]: ...
+    def __call__[**P, G: AsyncIterable[Any] | AbstractAsyncContextManager[Any]](
+        self, function: Callable[P, G], /
+    ) -> Callable[P, G]: ...
 
 
 def for_threads(name: _Name, take: _Take, function: _Function) -> _Function:

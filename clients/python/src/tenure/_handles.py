@@ -8,7 +8,7 @@ import os
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Generic, NamedTuple, ParamSpec, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from . import _arguments as arguments
 from . import _callbacks as callbacks
@@ -33,14 +33,11 @@ from ._runtime.log import LOGGER
 from ._runtime.runner import Runner, Work, within
 from .errors import Cause, Closed, InvalidArgument, LeaseLost, Loss
 
-_T = TypeVar("_T")
-_P = ParamSpec("_P")
 
-
-class Source(Protocol[_T]):
+class Source[T](Protocol):
     """A watch of keys or of leases. Its reader takes each item itself, so a cancelled wait cannot lose or reorder one."""
 
-    unread: deque[_T]
+    unread: deque[T]
 
     async def fill(self) -> None:
         """Waits until there is an unread item."""
@@ -48,15 +45,15 @@ class Source(Protocol[_T]):
     def stop(self) -> None: ...
 
 
-class IteratorBase(Generic[_T]):
-    def __init__(self, runner: Runner, watch: Source[_T], *, runs: Runs | None = None) -> None:
+class IteratorBase[T]:
+    def __init__(self, runner: Runner, watch: Source[T], *, runs: Runs | None = None) -> None:
         """With `runs`, closing the client first ends the iterations of the functions that it waits for."""
         self._runner = runner
         self._runs = runs
         self._watch = watch
         self._is_closed = False
 
-    def _take(self) -> _T | None:
+    def _take(self) -> T | None:
         self._runner.check()
         if self._is_closed:
             raise Closed("the watch is closed")
@@ -70,11 +67,11 @@ class IteratorBase(Generic[_T]):
         self._runner.post(self._watch.stop)
 
 
-def _reading_environment(init: Callable[_P, None]) -> Callable[_P, None]:
+def _reading_environment[**P](init: Callable[P, None]) -> Callable[P, None]:
     """Tells endpoints that were left out from the same ones that were passed."""
 
     @functools.wraps(init)
-    def wrapper(*positional: _P.args, **named: _P.kwargs) -> None:
+    def wrapper(*positional: P.args, **named: P.kwargs) -> None:
         if len(positional) == 1:
             named.setdefault("endpoints", None)
         init(*positional, **named)

@@ -15,17 +15,13 @@ from typing import Any
 
 _PACKAGE = __name__.rpartition(".")[0] + "."
 # The instructions with which a `with` statement goes on after its expression.
-_WITH = tuple(
-    bytes(opcode.opmap[name] for name in names)
-    for names in (["BEFORE_WITH"], ["COPY", "LOAD_SPECIAL"])
-    if all(name in opcode.opmap for name in names)
-)
+_WITH = bytes([opcode.opmap["COPY"], opcode.opmap["LOAD_SPECIAL"]])
 
 
 class Guard:
     """Calls a function when an object is dropped, unless it is dismissed before."""
 
-    _finalizer: "weakref.finalize[..., Any] | None" = None
+    _finalizer: weakref.finalize[..., Any] | None = None
 
     def arm(self, target: object, action: Callable[[], object]) -> None:
         self._finalizer = weakref.finalize(target, action)
@@ -44,7 +40,7 @@ class Statement(Guard):
         self.exit: Callable[[], object] = lambda: None
 
     @staticmethod
-    def entering(handle: object) -> "Statement":
+    def entering(handle: object) -> Statement:
         """The statement that is calling `__enter__`."""
         statement = _LATEST.get(None)
         _LATEST.set(None)

@@ -9,7 +9,7 @@ from ._arguments import Text
 from ._wire import etcd
 from .errors import InvalidArgument
 
-Operator = Literal["==", "!=", "<", ">"]
+type Operator = Literal["==", "!=", "<", ">"]
 _OPERATORS = {"==": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 
 
@@ -36,23 +36,23 @@ class Compare:
         self._wire = etcd.Compare(key=arguments.key(key), result=_OPERATORS[operator], target=target, **operand)
 
     @staticmethod
-    def value(key: Text, operator: Operator, value: Text) -> "Compare":
+    def value(key: Text, operator: Operator, value: Text) -> Compare:
         return Compare(key, operator, "VALUE", value=arguments.data("a value", value))
 
     @staticmethod
-    def version(key: Text, operator: Operator, version: int) -> "Compare":
+    def version(key: Text, operator: Operator, version: int) -> Compare:
         return Compare(key, operator, "VERSION", version=arguments.number("a version", version))
 
     @staticmethod
-    def create_revision(key: Text, operator: Operator, revision: int) -> "Compare":
+    def create_revision(key: Text, operator: Operator, revision: int) -> Compare:
         return Compare(key, operator, "CREATE", create_revision=arguments.number("a revision", revision))
 
     @staticmethod
-    def mod_revision(key: Text, operator: Operator, revision: int) -> "Compare":
+    def mod_revision(key: Text, operator: Operator, revision: int) -> Compare:
         return Compare(key, operator, "MOD", mod_revision=arguments.number("a revision", revision))
 
     @staticmethod
-    def lease_active(lease: int, at_least: float = 0) -> "Compare":
+    def lease_active(lease: int, at_least: float = 0) -> Compare:
         """The lease with this ID is active, and has more than `at_least` seconds left. Never holds on etcd."""
         key = b"\0lease/%016x" % (arguments.lease_id(lease) % 2**64)
         return Compare.version(key, ">", arguments.milliseconds("at_least", at_least))

@@ -4,7 +4,7 @@ import contextlib
 import functools
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import ParamSpec, Self, TypeVar
+from typing import Self
 
 from . import _arguments as arguments
 from . import _callbacks, _decorators, _nesting, _watch
@@ -29,15 +29,11 @@ from ._locks.queue import Request
 from ._runtime.runner import Undo, Work
 from .errors import Closed, InvalidArgument, LeaseLost, LockLost, Loss, TenureError
 
-_T = TypeVar("_T")
-_P = ParamSpec("_P")
-_W = TypeVar("_W", bound="_Waits")
 
-
-def _open(core: Core, work: Work[_T], undo: Undo[_T], kind: Callable[[Core, _T], _W]) -> _W:
+def _open[T, W: _Waits](core: Core, work: Work[T], undo: Undo[T], kind: Callable[[Core, T], W]) -> W:
     """Waits for a lock or a lease. One that is meant for a `with` block is given up if that block never starts."""
 
-    def wrap(result: _T) -> _W:
+    def wrap(result: T) -> W:
         handle = kind(core, result)
         if is_for_with():
             handle._unentered = Guard()
@@ -116,7 +112,7 @@ class Lock(LockBase, _Waits):
         """Writes a key in a guarded transaction, and returns the revision."""
         return self.txn(then=[kv.Put(key, value, lease=lease)]).revision
 
-    def reenter(self) -> "Lock":
+    def reenter(self) -> Lock:
         """Takes the lock once more. It is free when all have released it."""
         return _open(self._core, self._core.runs.hold(self._entry.reenter), self._core.locks.release, Lock)
 
@@ -125,7 +121,7 @@ class Lock(LockBase, _Waits):
         entry = self._entry
         self._give_up(entry, self._core.locks.release, entry)
 
-    def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
+    def _give_up[T](self, entry: Entry, end: Undo[T], what: T) -> None:
         try:
             self._runner.clean_up(end, what)
         except Closed:
@@ -237,7 +233,7 @@ class Session(SessionBase, _Waits, _Closing):
         """Renews the lease with another TTL, which then no longer adapts. It keeps the time that it already has."""
         self._runner.block(self._core.set_ttl(self._lease, ttl))
 
-    def recover(self) -> "Session":
+    def recover(self) -> Session:
         """Waits until the session is lost, and gets its lease back in the grace period. Returns a new session for it.
 
         Its keys are still there, but its locks and its resource stay lost. Raises `LeaseLost` if the lease has ended.
@@ -254,11 +250,11 @@ class Session(SessionBase, _Waits, _Closing):
             self._runner.clean_up(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class _Iterator(IteratorBase[_T]):
+class _Iterator[T](IteratorBase[T]):
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> _T:
+    def __next__(self) -> T:
         try:
             while (item := self._take()) is None:
                 fill = self._watch.fill
@@ -444,7 +440,7 @@ class Client(ClientBase, _Closing):
         core, options = self._core, LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
         return _open(core, options.take(core, name), core.locks.release, Lock)
 
-    def locked(
+    def locked[**P, T](
         self,
         name: Text | Callable[..., Text],
         *,
@@ -455,7 +451,7 @@ class Client(ClientBase, _Closing):
         permits: int | None = None,
         ephemeral: bool = False,
         until_complete: bool = False,
-    ) -> Callable[[Callable[_P, _T]], Callable[_P, _T]]:
+    ) -> Callable[[Callable[P, T]], Callable[P, T]]:
         """A decorator that runs each call in a `with` block of `lock`. A call from within such a block re-enters it.
 
         `name` can be a function that gets the arguments of the call, and returns the name. `current_lock` tells the

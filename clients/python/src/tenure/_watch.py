@@ -35,7 +35,7 @@ class Watches:
         self._feed: WatchStream | None = None
         self._opening = Shared(self.cluster.runner, self._open)
 
-    def apart(self) -> "Watches":
+    def apart(self) -> Watches:
         """Another stream. A stream reports no progress while any of its watches starts at a future revision."""
         return Watches(self.supervisor)
 
@@ -79,7 +79,7 @@ class Watches:
                     feed.remove(watch_id, _closed())
             if error:
                 raise error
-        except (Unavailable, Compacted):
+        except Unavailable, Compacted:
             await asyncio.sleep(PAUSE)
 
 
@@ -118,7 +118,7 @@ class Watch:
         self._is_stopped = False
         self._reader = asyncio.Lock()
 
-    async def open(self) -> "Watch":
+    async def open(self) -> Watch:
         """Waits until the server has confirmed the watch."""
         try:
             await self._watches.feed()
@@ -144,7 +144,7 @@ class Watch:
         """Returns None instead of resuming on another stream, where the server may have other data."""
         try:
             return self._note(await self._receive())
-        except (Unavailable, Compacted):
+        except Unavailable, Compacted:
             await asyncio.sleep(PAUSE)
             return None
 

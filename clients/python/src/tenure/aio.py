@@ -9,7 +9,7 @@ import functools
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from . import _arguments as arguments
 from . import _callbacks, _decorators, _nesting, _watch
@@ -34,21 +34,17 @@ from .errors import Closed, LeaseLost, LockLost, Loss, TenureError
 
 __all__ = ["Cache", "Client", "Leadership", "LeaseWatch", "Lock", "Opening", "Session", "Watch"]
 
-_T = TypeVar("_T")
-_L = TypeVar("_L", bound="Lock")
-_C = TypeVar("_C", bound=AbstractAsyncContextManager[object, None])
 
-
-class Opening(Coroutine[Any, Any, _C]):
+class Opening[C: AbstractAsyncContextManager[object, None]](Coroutine[Any, Any, C]):
     """A coroutine that `async with` accepts too. For a lock or a session, each outermost block repeats the call."""
 
-    def __init__(self, work: Work[_C], again: Callable[[], Work[_C]] | None = None) -> None:
+    def __init__(self, work: Work[C], again: Callable[[], Work[C]] | None = None) -> None:
         self._work = work
         self._again = again
         self._was_entered = False
-        self._blocks: list[tuple[CallSite, _C]] = []
+        self._blocks: list[tuple[CallSite, C]] = []
 
-    def __await__(self) -> Generator[Any, None, _C]:
+    def __await__(self) -> Generator[Any, None, C]:
         return self._work.__await__()
 
     def send(self, value: Any) -> Any:
@@ -60,7 +56,7 @@ class Opening(Coroutine[Any, Any, _C]):
     def close(self) -> None:
         self._work.close()
 
-    async def __aenter__(self) -> _C:
+    async def __aenter__(self) -> C:
         start = CallSite.current()
         opened = next((opened for outer, opened in self._blocks if outer.owner == start.owner), None)
         if opened is None:
@@ -78,20 +74,20 @@ class Opening(Coroutine[Any, Any, _C]):
         await self._blocks.pop(at)[1].__aexit__(kind, error, trace)
 
 
-def _open(
-    runner: Runner, start: Callable[[], Work[_T]], undo: Undo[_T], wrap: Callable[[_T], _C], *, repeats: bool = True
-) -> Opening[_C]:
-    async def work() -> _C:
+def _open[T, C: AbstractAsyncContextManager[object, None]](
+    runner: Runner, start: Callable[[], Work[T]], undo: Undo[T], wrap: Callable[[T], C], *, repeats: bool = True
+) -> Opening[C]:
+    async def work() -> C:
         return wrap(await runner.wait(start(), undo))
 
     return Opening(work(), work if repeats else None)
 
 
-def _take(core: Core, start: Callable[[], Work[Entry]], kind: type[_L]) -> Opening[_L]:
+def _take[L: Lock](core: Core, start: Callable[[], Work[Entry]], kind: type[L]) -> Opening[L]:
     return _open(core.runner, start, core.locks.release, lambda entry: kind(core, entry))
 
 
-def _start_run(client: ClientBase, options: LockOptions, name: Text) -> "Opening[Lock]":
+def _start_run(client: ClientBase, options: LockOptions, name: Text) -> Opening[Lock]:
     core = client._core
     return _take(core, lambda: options.start_run(core, name), Lock)
 
@@ -151,7 +147,7 @@ class Lock(LockBase, _Waits):
         """Writes a key in a guarded transaction, and returns the revision."""
         return (await self.txn(then=[kv.Put(key, value, lease=lease)])).revision
 
-    def reenter(self) -> "Opening[Lock]":
+    def reenter(self) -> Opening[Lock]:
         """Takes the lock once more. It is free when all have released it."""
         return _take(self._core, functools.partial(self._core.runs.hold, self._entry.reenter), Lock)
 
@@ -160,7 +156,7 @@ class Lock(LockBase, _Waits):
         entry = self._entry
         await self._give_up(entry, self._core.locks.release, entry)
 
-    async def _give_up(self, entry: Entry, end: Undo[_T], what: _T) -> None:
+    async def _give_up[T](self, entry: Entry, end: Undo[T], what: T) -> None:
         try:
             await self._runner.clean_up_async(end, what)
         except Closed:
@@ -258,7 +254,7 @@ class Session(SessionBase, _Waits, _Closing):
         """Waits until this session leads the election."""
         return self._take(lambda: Request.of(name, timeout, value=value), Leadership)
 
-    def _take(self, request: Callable[[], Request], kind: type[_L]) -> Opening[_L]:
+    def _take[L: Lock](self, request: Callable[[], Request], kind: type[L]) -> Opening[L]:
         return _take(self._core, lambda: self._acquire(request()), kind)
 
     async def txn(
@@ -271,7 +267,7 @@ class Session(SessionBase, _Waits, _Closing):
         """Renews the lease with another TTL, which then no longer adapts. It keeps the time that it already has."""
         await self._runner.wait(self._core.set_ttl(self._lease, ttl))
 
-    def recover(self) -> "Opening[Session]":
+    def recover(self) -> Opening[Session]:
         """Waits until the session is lost, and gets its lease back in the grace period. Its locks stay lost."""
         core, start = self._core, functools.partial(grace.recover, self._core.leases, self._lease)
         return _open(self._runner, start, core.end, functools.partial(Session, core), repeats=False)
@@ -286,11 +282,11 @@ class Session(SessionBase, _Waits, _Closing):
             await self._runner.clean_up_async(lambda lease: self._core.end(lease, reason), self._lease)
 
 
-class _Iterator(IteratorBase[_T]):
+class _Iterator[T](IteratorBase[T]):
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> _T:
+    async def __anext__(self) -> T:
         try:
             while (item := self._take()) is None:
                 await self._runner.wait(self._watch.fill())

@@ -22,10 +22,10 @@ from .errors import Closed, InvalidArgument, OutcomeUnknown, StoreFull, TenureEr
 
 __all__ = ["Cookie", "Session", "SessionMiddleware"]
 
-_Message = MutableMapping[str, Any]
-_Receive = Callable[[], Awaitable[_Message]]
-_Send = Callable[[_Message], Awaitable[None]]
-_Application = Callable[[_Message, _Receive, _Send], Awaitable[None]]
+type _Message = MutableMapping[str, Any]
+type _Receive = Callable[[], Awaitable[_Message]]
+type _Send = Callable[[_Message], Awaitable[None]]
+type _Application = Callable[[_Message, _Receive, _Send], Awaitable[None]]
 
 _OUTAGES = (Unavailable, OutcomeUnknown, StoreFull, Closed)
 # The messages that have the headers of a response.
@@ -95,7 +95,7 @@ class Session(dict[str, Any]):
         for name, value in dict(*others, **entries).items():
             self[name] = value
 
-    def __ior__(self, other: Any) -> "Session":  # type: ignore[override,misc]
+    def __ior__(self, other: Any) -> Session:  # type: ignore[override,misc]
         self.update(other)
         return self
 

@@ -22,7 +22,7 @@ from .errors import InvalidArgument
 
 __all__ = ["AsyncReader", "Config", "ConfigError", "Reader", "SetNotFound", "follow", "read"]
 
-_File = str | os.PathLike[str] | None
+type _File = str | os.PathLike[str] | None
 
 
 class Reader(Following[Config]):

@@ -160,7 +160,7 @@ class SessionStore(SessionBase):
         idle = min(max(self._age(data), web.SECONDS_MIN), web.SECONDS_MAX)
         return web.checked(Content(web.user_in(data, _USER) or self._other_user, data, idle))
 
-    def _creation(self, token: str, *, checks_token: bool = False) -> "_Saving":
+    def _creation(self, token: str, *, checks_token: bool = False) -> _Saving:
         content, limit_ms = self._content(), lifetime_ms(getattr(settings, "TENURE_SESSION_LIFETIME", None))
         self._session_cache = getattr(self, "_session_cache", {})
 
@@ -172,7 +172,7 @@ class SessionStore(SessionBase):
 
         return work
 
-    def _saving(self, token: str, must_create: bool) -> "_Saving":
+    def _saving(self, token: str, must_create: bool) -> _Saving:
         if must_create:
             return self._creation(token, checks_token=True)
         wanted, read, id = self._content(), self._read, web.id_of(token)
@@ -202,7 +202,7 @@ class SessionStore(SessionBase):
 
 
 # Work that returns the token, and the data that it has saved.
-_Saving = Callable[[Store], Work[tuple[str, dict[str, Any]]]]
+type _Saving = Callable[[Store], Work[tuple[str, dict[str, Any]]]]
 
 
 def _read(token: str | None) -> Callable[[Store], Work[Stored | None]]:

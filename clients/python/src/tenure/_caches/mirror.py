@@ -42,7 +42,7 @@ class Mirror:
         self._opening = Shared(self.cluster.runner, self._open)
         self._task: asyncio.Task[None] | None = None
 
-    async def open(self) -> "Mirror":
+    async def open(self) -> Mirror:
         """If it fails, it leaves nothing behind."""
         try:
             await self._opening.result()

@@ -30,7 +30,7 @@ class Hold:
 
     ended: Loss | None = None
 
-    def __init__(self, parent: "Hold | None", deadline: float = math.inf, ttl: float = math.inf) -> None:
+    def __init__(self, parent: Hold | None, deadline: float = math.inf, ttl: float = math.inf) -> None:
         self.parent = parent
         self.deadline = deadline
         self.own_ttl = ttl
@@ -48,7 +48,7 @@ class Hold:
         """It is at risk if no more than this time is left."""
         return self.ttl / 3
 
-    def _chain(self) -> Iterator["Hold"]:
+    def _chain(self) -> Iterator[Hold]:
         hold: Hold | None = self
         while hold:
             yield hold

@@ -47,7 +47,7 @@ class Lease(Hold):
     # Gets the deadline and the lease of each renewal that lists it as an exception.
     on_exception: Callable[[float, wire.Lease], None] | None = None
 
-    def __init__(self, granted: wire.Lease, params: RenewalParams, sent_at: float, parent: "Lease | None") -> None:
+    def __init__(self, granted: wire.Lease, params: RenewalParams, sent_at: float, parent: Lease | None) -> None:
         self.id = granted.id
         self.params = params
         self.holder = granted.holder
@@ -71,7 +71,7 @@ class Lease(Hold):
         if loss := self.loss():
             raise LeaseLost(self.name, loss)
 
-    def revived(self, sent_at: float, remaining: float) -> "Lease":
+    def revived(self, sent_at: float, remaining: float) -> Lease:
         """The same lease after a recovery. It no longer holds its resource."""
         lease = copy.copy(self)
         del lease.ended

@@ -151,7 +151,7 @@ class LeaseWatch:
         self._is_stopped = self._has_gap = self._has_response = False
         self._reader = asyncio.Lock()
 
-    async def open(self) -> "LeaseWatch":
+    async def open(self) -> LeaseWatch:
         """Waits until the server has begun."""
         try:
             async with asyncio.timeout(2 * self._supervisor.cluster.timeout):

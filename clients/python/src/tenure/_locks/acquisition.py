@@ -65,13 +65,13 @@ class Acquisition:
     owns_session: bool = False
     # The revision at which the shared claim has become exclusive.
     upgraded_at: int = 0
-    entries: set["Entry"] = dataclasses.field(default_factory=set)
+    entries: set[Entry] = dataclasses.field(default_factory=set)
 
 
 class Entry(Hold):
     """One holder of a claim. Re-entry adds another one, and the last one leaves the queue."""
 
-    def __init__(self, acquisition: Acquisition, claim: Claim, again: Callable[[float], Work["Entry"]]) -> None:
+    def __init__(self, acquisition: Acquisition, claim: Claim, again: Callable[[float], Work[Entry]]) -> None:
         super().__init__(claim)
         self.acquisition = acquisition
         self.claim = claim
@@ -96,7 +96,7 @@ class Entry(Hold):
         if loss := self.loss():
             raise self.claim.error(loss)
 
-    async def reenter(self) -> "Entry":
+    async def reenter(self) -> Entry:
         self.check_protects()
         entry = Entry(self.acquisition, self.claim, lambda _: self.reenter())
         entry.request = self.request

@@ -25,7 +25,7 @@ from ..errors import Cause, InvalidArgument, LockLost, LockTimeout, Loss, Permis
 from . import queue
 from .queue import Request
 
-Attempt = asyncio.Task[etcd.TxnResponse]
+type Attempt = asyncio.Task[etcd.TxnResponse]
 
 # A waiter reads its queue at least this often, so that it does not depend on its watch.
 REREAD_INTERVAL = 5.0

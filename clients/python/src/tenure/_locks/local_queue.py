@@ -37,7 +37,7 @@ class LocalQueues:
         # The requests by their keys. Only a lost request for a new name adds an entry.
         self._polled: dict[Lease, dict[bytes, Request]] = {}
 
-    def of(self, session: Lease, name: bytes) -> "LocalQueue":
+    def of(self, session: Lease, name: bytes) -> LocalQueue:
         return self._local_queues.setdefault((session, name), LocalQueue(self))
 
     def poll_for(self, claim: Claim) -> None:

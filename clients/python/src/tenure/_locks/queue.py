@@ -35,7 +35,7 @@ class Request:
         shared: bool = False,
         permits: int | None = None,
         ephemeral: bool = False,
-    ) -> "Request":
+    ) -> Request:
         if shared and permits is not None:
             raise InvalidArgument("a lock is either shared or has permits. Pass only one of both.")
         if ephemeral and permits is None:
@@ -46,7 +46,7 @@ class Request:
             claim += b" %d" % count
         return Request(arguments.name(name), claim, count, arguments.timeout(timeout))
 
-    def repeated(self, timeout: float) -> "Request":
+    def repeated(self, timeout: float) -> Request:
         """The request for a later block."""
         return replace(self, timeout=timeout)
 

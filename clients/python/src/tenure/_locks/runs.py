@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from .._leases.grants import Leases
 from .._leases.hold import CLOSING, Hold
@@ -17,8 +17,6 @@ from .._runtime.log import log
 from .._runtime.owner import Owner
 from .._runtime.runner import Work, closed, within
 from .acquisition import Entry
-
-T = TypeVar("T")
 
 # After the close timeout, calls fail. A function that ends because of that within this time still has its lock released.
 EXIT_TIMEOUT = 1.0
@@ -83,11 +81,11 @@ class Runs:
         if run := self._runs.get(entry):
             run.owner, run.is_in_block = owner, True
 
-    def wait_for_change(self, wait: Callable[[], Work[T]]) -> Work[T]:
+    def wait_for_change[T](self, wait: Callable[[], Work[T]]) -> Work[T]:
         """A run that iterates over a watch does not look at its lock. The end of the iteration tells it to stop."""
         return self._until_closing(wait) if self.current() else wait()
 
-    async def _until_closing(self, work: Callable[[], Work[T]], owner: Owner | None = None) -> T:
+    async def _until_closing[T](self, work: Callable[[], Work[T]], owner: Owner | None = None) -> T:
         if self.is_closing and owner not in self._owners():
             raise closed()
         task = asyncio.current_task()

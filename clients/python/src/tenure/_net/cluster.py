@@ -3,7 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
@@ -17,11 +16,9 @@ from ..errors import InvalidArgument, LeaseNotFound, OutcomeUnknown, Refused, Un
 from .endpoint import Endpoint
 from .hedge import PAUSE, HedgedCall, unanswered
 from .hedge_timing import COPY_INTERVAL
-from .member import M, Member
+from .member import Member
 from .reasons import NotSent
 from .writes import Withdrawn, Write, ask_count, knows_count, unknown
-
-T = TypeVar("T")
 
 TXN = "/etcdserverpb.KV/Txn"
 LEASE_ID_MAX = 2**63 - 1
@@ -52,7 +49,7 @@ class Cluster:
         )
         self._probing = Shared(runner, lambda: self.hedge(_read_current, HEDGE_DELAY, self.timeout))
 
-    async def hedge(
+    async def hedge[T](
         self, attempt: Callable[[Member], Work[T]], hedge_delay: float, limit: float, interval: float = COPY_INTERVAL
     ) -> T:
         """Asks the current member, and all others if it fails or is slow. Stays with the one that answers first."""
@@ -69,18 +66,20 @@ class Cluster:
             log(logging.INFO, "moving from %s to %s", self.current.endpoint, member.endpoint)
         self.current, self._trusted_until, self.has_answered = member, now() + ANSWER_AGE_MAX, True
 
-    async def ask(self, attempt: Callable[[Member], Work[T]], limiter: Limiter, hedge_delay: float = HEDGE_DELAY) -> T:
+    async def ask[T](
+        self, attempt: Callable[[Member], Work[T]], limiter: Limiter, hedge_delay: float = HEDGE_DELAY
+    ) -> T:
         """Like `hedge`, but waits for a permit of the limiter first."""
         return await self._with_permit(limiter, lambda limit: self._hedge_in(limiter, attempt, limit, hedge_delay))
 
-    def _hedge_in(
+    def _hedge_in[T](
         self, limiter: Limiter, attempt: Callable[[Member], Work[T]], limit: float, hedge_delay: float = HEDGE_DELAY
     ) -> Work[T]:
         if limiter is self.for_keys and limiter.is_full:
             hedge_delay = max(hedge_delay, min(limit / 2, BURST_HEDGE_DELAY))
         return self.hedge(attempt, hedge_delay, limit)
 
-    async def _with_permit(self, limiter: Limiter, work: Callable[[float], Work[T]]) -> T:
+    async def _with_permit[T](self, limiter: Limiter, work: Callable[[float], Work[T]]) -> T:
         """The wait counts towards the timeout only while the requests ahead get no answers."""
         began = now()
         async with limiter:
@@ -90,7 +89,7 @@ class Cluster:
             has_answer = True
             try:
                 return await work(max(self.timeout - waited, min(self.timeout, PAUSE)))
-            except (Unavailable, OutcomeUnknown, asyncio.CancelledError):
+            except Unavailable, OutcomeUnknown, asyncio.CancelledError:
                 has_answer = False
                 raise
             finally:
@@ -100,7 +99,7 @@ class Cluster:
     def unanswered(self) -> Unavailable:
         return unanswered(self.timeout, ", ".join(member.endpoint for member in self.members))
 
-    async def call(self, method: str, request: Message, kind: type[M], limiter: Limiter | None = None) -> M:
+    async def call[M: Message](self, method: str, request: Message, kind: type[M], limiter: Limiter | None = None) -> M:
         """Sends a request that is safe to repeat."""
         return await self.ask(lambda member: member.call(method, request, kind), limiter or self.for_keys)
 
@@ -111,7 +110,7 @@ class Cluster:
         """It changes when the cluster's data is replaced. Empty if the server does not tell it, as etcd."""
         try:
             return (await self.call("/tenure.v1.Upgrades/Status", Empty(), etcd.UpgradeStatusResponse)).history_id
-        except (Refused, InvalidArgument):
+        except Refused, InvalidArgument:
             return ""
 
     async def reach(self) -> None:
@@ -129,7 +128,7 @@ class Cluster:
     async def write(self, request: etcd.TxnRequest) -> etcd.TxnResponse:
         return await self.call_once(TXN, request, etcd.TxnResponse)
 
-    async def call_once(self, method: str, request: Message, kind: type[M]) -> M:
+    async def call_once[M: Message](self, method: str, request: Message, kind: type[M]) -> M:
         """Sends a request that must not be applied twice. It outlasts a failover if the servers support write IDs."""
 
         async def work(limit: float) -> M:
@@ -140,7 +139,7 @@ class Cluster:
 
         return await self._with_permit(self.for_keys, work)
 
-    async def grant(self, write: Write[M], *, with_id: bool) -> tuple[float, M]:
+    async def grant[M: Message](self, write: Write[M], *, with_id: bool) -> tuple[float, M]:
         """Sends a grant that its caller revokes after `Unavailable`. Returns when its time starts, and the response."""
 
         async def work(limit: float) -> tuple[float, M]:
@@ -153,7 +152,7 @@ class Cluster:
 
         return await self._with_permit(self.for_leases, work)
 
-    async def _call_with_id(self, write: Write[M], limiter: Limiter, end: float) -> tuple[float, M] | None:
+    async def _call_with_id[M: Message](self, write: Write[M], limiter: Limiter, end: float) -> tuple[float, M] | None:
         """Returns None if the endpoint does not support IDs. The write is then not applied."""
         while (count := await self._receipt_count(end)) is not None:
             write.identify(count)
@@ -182,7 +181,7 @@ class Cluster:
                 return counting.result()[1].result()
         return self.current.receipt_count
 
-    async def _call_once(self, method: str, request: Message, kind: type[M], end: float) -> M:
+    async def _call_once[M: Message](self, method: str, request: Message, kind: type[M], end: float) -> M:
         while True:
             try:
                 if now() > self._trusted_until or not self.current.calls.was_heard(now() - ANSWER_AGE_MAX):

@@ -25,10 +25,10 @@ HEDGE_DELAY = 0.25
 LOOKUP_TIMEOUT = 0.5
 
 # Family, protocol and address.
-_Address = tuple[int, int, Any]
+type _Address = tuple[int, int, Any]
 
 
-def parse(endpoints: str | Sequence[str] | None, tls: Tls | None) -> list["Endpoint"]:
+def parse(endpoints: str | Sequence[str] | None, tls: Tls | None) -> list[Endpoint]:
     if not isinstance(tls, Tls | None):
         raise InvalidArgument("tls must be like tenure.Tls(ca='ca.pem')")
     origin = ""

@@ -5,15 +5,12 @@ first response wins.
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
 
 from .._runtime.clock import now
 from .._runtime.runner import Work, ignore
 from ..errors import Unavailable
 from . import hedge_timing
 from .member import Member
-
-T = TypeVar("T")
 
 # The pause before a request is repeated.
 PAUSE = 0.1
@@ -23,7 +20,7 @@ RECONNECT_AFTER = 2.0
 _UPLOAD_PART = 0.6
 
 
-class HedgedCall(Generic[T]):
+class HedgedCall[T]:
     """Asks the preferred member, then all others, and then sends copies. Earlier attempts go on, and failures are retried."""
 
     def __init__(self, members: Sequence[Member], attempt: Callable[[Member], Work[T]], hedge_delay: float) -> None:

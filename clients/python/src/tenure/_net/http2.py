@@ -25,7 +25,7 @@ from h2.settings import SettingCodes
 
 from .._runtime.clock import now
 
-Headers = Sequence[tuple[bytes, bytes]]
+type Headers = Sequence[tuple[bytes, bytes]]
 
 # Names this program in `tenure top` and in the logs of servers.
 _PROGRAM = os.path.basename(next(iter(getattr(sys, "argv", ())), "").removesuffix("/__main__.py"))
@@ -83,7 +83,7 @@ class _Protocol(H2Connection):
 class Call:
     """`receive` gets each message, and at last the status."""
 
-    def __init__(self, connection: "Connection", receive: Callable[[bytes | Status], None], *, once: bool) -> None:
+    def __init__(self, connection: Connection, receive: Callable[[bytes | Status], None], *, once: bool) -> None:
         self.connection = connection
         self.receive = receive
         # The caller cannot repeat it, so it waits for its answer even on a connection that seems dead.

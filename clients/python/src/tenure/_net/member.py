@@ -3,7 +3,6 @@
 import asyncio
 import math
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
@@ -16,8 +15,6 @@ from .endpoint import Endpoint
 from .http2 import Call, Code, Connection, Headers, Status
 from .link import Link
 from .reasons import AuthNotEnabled, LocksWait, NotSent, StaleLogin, of_status
-
-M = TypeVar("M", bound=Message)
 
 # Silence after a large request may only mean a slow link. So a small one first tests a connection that was idle.
 _LARGE_BYTES, _IDLE = 32 << 10, 1.0
@@ -82,7 +79,7 @@ class Member:
             for task in attempts:
                 task.cancel()
 
-    async def call(
+    async def call[M: Message](
         self, method: str, request: Message, kind: type[M], *, once: bool = False, receipts: Headers = ()
     ) -> M:
         """With `once`, the caller cannot repeat the request. `receipts` is metadata to which servers reply with their count."""
@@ -97,7 +94,7 @@ class Member:
         """An empty transaction needs no permissions. A member answers it without its disk or a quorum."""
         await self.call("/etcdserverpb.KV/Txn", etcd.TxnRequest(), etcd.TxnResponse)
 
-    async def _send(
+    async def _send[M: Message](
         self,
         route: tuple[Connection, Headers],
         method: str,
@@ -148,7 +145,7 @@ class Member:
         return error
 
 
-class Stream(Generic[M]):
+class Stream[M: Message]:
     """A stream in both directions.
 
     Each request has a renewal or a watch that waits for its answer, which limits the requests that are not yet sent.

@@ -21,7 +21,7 @@ class Proxy:
     login_header: str = field(repr=False)
 
     @staticmethod
-    def of(host: str) -> "Proxy | None":
+    def of(host: str) -> Proxy | None:
         """The variables are those of gRPC. Loopback never goes through a proxy."""
         url = _variable("grpc_proxy", "https_proxy", "http_proxy")
         exceptions = f"localhost,127.0.0.0/8,::1,{_variable('no_grpc_proxy', 'no_proxy')}".lower().split(",")

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import defaultdict, deque
-from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
@@ -15,10 +14,8 @@ from .hedge_timing import note_request
 from .http2 import Connection, Headers
 from .member import Member, Stream
 
-A = TypeVar("A", wire.KeepAliveResponse, wire.ConfirmResponse)
 
-
-class _RenewalStream(Generic[A]):
+class _RenewalStream[A: (wire.KeepAliveResponse, wire.ConfirmResponse)]:
     def __init__(self, member: Member, route: tuple[Connection, Headers], method: str, kind: type[A]) -> None:
         self._waiting: deque[asyncio.Future[A]] = deque()
         self.stream: Stream[A] = Stream(member, member.renewals, route, method, kind)
@@ -50,7 +47,7 @@ class _RenewalStream(Generic[A]):
             answer.set_result(response)
 
 
-class RenewalStreams(Generic[A]):
+class RenewalStreams[A: (wire.KeepAliveResponse, wire.ConfirmResponse)]:
     """One stream to each member that is asked. The copy of a request uses another, and the one that answers stays."""
 
     def __init__(self, cluster: Cluster, method: str, kind: type[A]) -> None:

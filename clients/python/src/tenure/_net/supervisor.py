@@ -10,7 +10,7 @@ from .._runtime.clock import now
 from .._runtime.runner import Shared
 from .cluster import HEDGE_DELAY, Cluster
 from .http2 import Headers
-from .member import M, Member, Stream
+from .member import Member, Stream
 
 # How often the member of the streams must prove that it works, if there are others.
 INTERVAL = 0.5
@@ -28,12 +28,12 @@ class Supervisor:
         self._ticks: dict[Stream[Any], Callable[[], None]] = {}
         self._supervising = Shared(cluster.runner, self._supervise)
 
-    async def open(self, method: str, kind: type[M]) -> Stream[M]:
+    async def open[M: Message](self, method: str, kind: type[M]) -> Stream[M]:
         await self.cluster.reach()
         member = self.cluster.current
         return Stream(member, member.calls, await member.prepare(member.calls), method, kind)
 
-    async def open_answered(
+    async def open_answered[M: Message](
         self, method: str, kind: type[M], request: Message, *, last: bool = False, metadata: Headers = ()
     ) -> Stream[M]:
         """Sends the request on new streams until one of them answers."""
@@ -53,7 +53,7 @@ class Supervisor:
             for stream in streams:
                 stream.close()
 
-    def add(self, stream: Stream[M], tick: Callable[[], None]) -> None:
+    def add[M: Message](self, stream: Stream[M], tick: Callable[[], None]) -> None:
         """`tick` is called after each interval. The stream is closed if its member is no longer the current one."""
         self._ticks[stream] = tick
         self._supervising.start()

@@ -11,7 +11,7 @@ from pathlib import Path
 from .._runtime.log import log
 from ..errors import InvalidArgument
 
-File = str | os.PathLike[str]
+type File = str | os.PathLike[str]
 
 
 @dataclass(frozen=True)

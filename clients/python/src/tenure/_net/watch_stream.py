@@ -20,8 +20,8 @@ PING_AFTER = 1.0
 _PING = etcd.WatchCreateRequest(key=b"ping", range_end=b"ping")
 FIRST_PING = etcd.WatchRequest(create_request=_PING)
 
-KeyRange = tuple[bytes, bytes]
-_Receiver = Callable[[etcd.WatchResponse | TenureError], None]
+type KeyRange = tuple[bytes, bytes]
+type _Receiver = Callable[[etcd.WatchResponse | TenureError], None]
 
 
 class WatchStream:

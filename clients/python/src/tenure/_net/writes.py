@@ -5,7 +5,6 @@ import contextlib
 import math
 import secrets
 from collections.abc import Iterator
-from typing import Generic
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
@@ -13,7 +12,7 @@ from google.protobuf.message import Message
 from .._runtime.clock import now
 from ..errors import InvalidArgument, LoginFailed, OutcomeUnknown, Refused
 from .hedge import PAUSE
-from .member import M, Member
+from .member import Member
 from .reasons import NotSent, StaleWriteId
 
 # For how long a count of receipts is good for new IDs.
@@ -34,7 +33,7 @@ async def ask_count(member: Member) -> int | None:
         await member.call("/etcdserverpb.Maintenance/Status", Empty(), Empty, receipts=[(b"tenure-receipts", b"true")])
     except LoginFailed:
         raise
-    except (Refused, InvalidArgument):
+    except Refused, InvalidArgument:
         member.receipt_count, member.counted_at = None, now()
     return member.receipt_count
 
@@ -47,7 +46,7 @@ def unknown(error: Exception) -> OutcomeUnknown:
     return OutcomeUnknown(f"the write may or may not be applied ({error}). Read the keys before you repeat it.")
 
 
-class Write(Generic[M]):
+class Write[M: Message]:
     """A request and its attempts."""
 
     def __init__(self, method: str, request: Message, kind: type[M]) -> None:
@@ -94,7 +93,7 @@ class Write(Generic[M]):
             await self._settle()
             self._withdraw_if_unsent()
             raise
-        except (Refused, InvalidArgument):
+        except Refused, InvalidArgument:
             await self._settle()
             raise
 
@@ -120,7 +119,7 @@ class Write(Generic[M]):
         self._open_count += 1
         try:
             yield
-        except (NotSent, Refused, InvalidArgument):
+        except NotSent, Refused, InvalidArgument:
             self.unanswered_count -= 1
             raise
         finally:

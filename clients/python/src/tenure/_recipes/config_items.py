@@ -11,9 +11,9 @@ from typing import Any
 
 from . import documents
 
-Items = dict[str, Any]
+type Items = dict[str, Any]
 # The names of the objects around a value, and its own.
-Path = tuple[str, ...]
+type Path = tuple[str, ...]
 
 
 def leaves(items: Items, above: Path = ()) -> Iterator[tuple[Path, Any]]:
@@ -120,7 +120,7 @@ def typed(text: str) -> Any:
     try:
         documents.decode(text)
         value = json.loads(text, object_pairs_hook=_unambiguous)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     if isinstance(value, float):
         return value if _spelling(value) == text else text

@@ -7,7 +7,7 @@ import json
 import logging
 import math
 from pathlib import Path
-from typing import Any, Self, TypeVar, overload
+from typing import Any, Self, overload
 
 from .. import _arguments as arguments
 from .. import _kv as kv
@@ -26,8 +26,6 @@ from . import config_items as tree
 from .config_items import Items
 from .config_layers import Layer, Override, combine, next_end
 from .following import Feed
-
-T = TypeVar("T")
 
 # A longer chain is a mistake. Its keys must also fit into one transaction.
 _CHAIN_MAX = 32
@@ -78,9 +76,9 @@ class Config:
     @overload
     def get(self, name: str, default: Any = None) -> Any: ...
     @overload
-    def get(self, name: str, default: T, *, type: type[T]) -> T: ...
+    def get[T](self, name: str, default: T, *, type: type[T]) -> T: ...
     @overload
-    def get(self, name: str, default: None = None, *, type: type[T]) -> T | None: ...
+    def get[T](self, name: str, default: None = None, *, type: type[T]) -> T | None: ...
     def get(self, name: str, default: Any = None, *, type: type | None = None) -> Any:
         """The value of an item, or the default if it is missing.
 

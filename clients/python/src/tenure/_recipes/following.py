@@ -7,7 +7,7 @@ import contextlib
 import functools
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from .. import aio
 from .._core import Core
@@ -21,8 +21,6 @@ from .._wire import etcd
 from ..errors import Closed, TenureError, Unavailable
 from .names import check_client
 
-T = TypeVar("T")
-
 _RETRY_PAUSE = 1.0
 # A watch is silent during an outage, and after the data was replaced by a backup. So the cluster is asked this often.
 CHECK_PAUSE = 2.0
@@ -30,7 +28,7 @@ CHECK_PAUSE = 2.0
 _LAG_MAX = 4.0
 
 
-class Feed(Generic[T]):
+class Feed[T]:
     """The copy of one process. Only `latest` and the attributes are for other threads."""
 
     def __init__(self, core: Core, what: str) -> None:
@@ -167,7 +165,7 @@ async def _catch_up(watches: Sequence[Watch], revision: int) -> bool:
     return True
 
 
-class _Handle(Generic[T]):
+class _Handle[T]:
     """Has a feed for each process that uses it. A forked child opens its own at the first use."""
 
     def __init__(self, client: ClientBase, first: Feed[T], new: Callable[[Core], Feed[T]]) -> None:
@@ -206,7 +204,7 @@ class _Handle(Generic[T]):
         self._stop()
 
 
-class Following(_Handle[T]):
+class Following[T](_Handle[T]):
     def latest(self) -> T:
         """Answers from memory, also during an outage. Only the first call of a forked child asks the cluster."""
         return self._ready().latest()
@@ -236,7 +234,7 @@ class Following(_Handle[T]):
         self._stop()
 
 
-class AsyncFollowing(_Handle[T]):
+class AsyncFollowing[T](_Handle[T]):
     async def latest(self) -> T:
         """Answers from memory, also during an outage. Only the first call of a forked child asks the cluster."""
         return (await self._ready()).latest()
@@ -266,11 +264,7 @@ class AsyncFollowing(_Handle[T]):
         self._stop()
 
 
-F = TypeVar("F", bound=Following[Any])
-A = TypeVar("A", bound=AsyncFollowing[Any])
-
-
-def open_feed(
+def open_feed[T, F: Following[Any], A: AsyncFollowing[Any]](
     client: ClientBase, new: Callable[[Core], Feed[T]], for_threads: type[F], for_asyncio: type[A]
 ) -> F | aio.Opening[A]:
     """Waits for the first copy, in the way of the client."""

@@ -19,7 +19,7 @@ from . import instances, recovery
 from .following import Feed
 from .instances import INSTANCES, MAINTENANCE, Instance, State
 
-_Name = tuple[str, str]
+type _Name = tuple[str, str]
 
 # How much later than a read the watch of leases may report a change.
 _LEASE_LAG_MAX = 0.5

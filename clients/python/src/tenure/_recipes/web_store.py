@@ -5,7 +5,6 @@ runs in the client's event loop.
 import contextlib
 import logging
 from collections.abc import Callable
-from typing import TypeVar
 
 from .. import _arguments as arguments
 from .. import _kv as kv
@@ -20,8 +19,6 @@ from . import web_format as web
 from .names import check_client
 from .touches import Touches
 from .web_format import Content, Keys, Stored, WebSession
-
-T = TypeVar("T")
 
 # A transaction has at most 128 operations by default.
 _READS_PER_TXN = 100
@@ -157,10 +154,10 @@ class Stores:
         core = self._client._core
         return self._stores.get(core) or self._stores.setdefault(core, Store(core, self._keys))
 
-    def block(self, work: Callable[[Store], Work[T]]) -> T:
+    def block[T](self, work: Callable[[Store], Work[T]]) -> T:
         store = self.current()
         return store.core.runner.block(work(store))
 
-    async def wait(self, work: Callable[[Store], Work[T]]) -> T:
+    async def wait[T](self, work: Callable[[Store], Work[T]]) -> T:
         store = self.current()
         return await store.core.runner.wait(work(store))

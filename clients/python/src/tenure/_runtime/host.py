@@ -12,7 +12,7 @@ from typing import Any
 
 from ..errors import TenureError
 
-Action = Callable[[], object]
+type Action = Callable[[], object]
 
 
 def original(module: str, name: str) -> Any:

@@ -19,8 +19,8 @@ if logging.getLogger("hpack").level == logging.NOTSET:
 # If the handlers fall further behind, new records are dropped.
 BACKLOG_MAX = 1000
 
-_Record = tuple[int, str, tuple[object, ...]]
-_BACKLOGS: "weakref.WeakKeyDictionary[Loop, deque[_Record]]" = weakref.WeakKeyDictionary()
+type _Record = tuple[int, str, tuple[object, ...]]
+_BACKLOGS: weakref.WeakKeyDictionary[Loop, deque[_Record]] = weakref.WeakKeyDictionary()
 
 
 def log(level: int, message: str, *arguments: object) -> None:

@@ -12,17 +12,17 @@ class Owner:
     # Under gevent, each greenlet has its own `thread`, and they share the `thread_id`.
     thread: threading.Thread
     thread_id: int
-    task: "asyncio.Task[object] | None"
+    task: asyncio.Task[object] | None
 
     @staticmethod
-    def current() -> "Owner":
+    def current() -> Owner:
         try:
             task = asyncio.current_task()
         except RuntimeError:
             task = None
         return Owner(threading.current_thread(), host.thread_id(), task)
 
-    def includes(self, other: "Owner") -> bool:
+    def includes(self, other: Owner) -> bool:
         """A block that started outside of a task includes the tasks of an `asyncio.run` inside it."""
         return self == other if self.task else self.thread is other.thread
 

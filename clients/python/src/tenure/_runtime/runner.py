@@ -10,17 +10,15 @@ import logging
 import math
 import os
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ..errors import Closed, Forked, TenureError
 from . import host, uwsgi
 from .log import log
 from .loop import Loop
 
-T = TypeVar("T")
-H = TypeVar("H")
-Work = Coroutine[Any, Any, T]
-Undo = Callable[[T], Work[object]]
+type Work[T] = Coroutine[Any, Any, T]
+type Undo[T] = Callable[[T], Work[object]]
 
 # After a failure, a task may never be resumed. The loop then ends without it.
 _FAILURE_TIMEOUT = 1.0
@@ -102,15 +100,15 @@ class Runner:
         if not self._is_open:
             raise Closed(f"{self.failure}. Open a new one.") if self.failure else closed()
 
-    def spawn(self, work: Work[T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Work[T]) -> asyncio.Task[T]:
         """Starts a task from within the loop. It ends with the client at the latest. If it dies, the client fails."""
         return self._create_task(work, Exception)
 
-    def try_later(self, work: Work[T]) -> asyncio.Task[T]:
+    def try_later[T](self, work: Work[T]) -> asyncio.Task[T]:
         """Like `spawn`, for work whose error may interest nobody. Only a lack of memory makes the client fail."""
         return self._create_task(work, MemoryError)
 
-    def _create_task(self, work: Work[T], *fatal: type[Exception]) -> asyncio.Task[T]:
+    def _create_task[T](self, work: Work[T], *fatal: type[Exception]) -> asyncio.Task[T]:
         def end(task: asyncio.Task[T]) -> None:
             self._tasks.discard(task)
             if (
@@ -131,16 +129,16 @@ class Runner:
             with contextlib.suppress(RuntimeError):
                 self.loop.call_soon_threadsafe(function, *arguments, context=self._context)
 
-    def detach(self, function: Undo[T], argument: T) -> None:
+    def detach[T](self, function: Undo[T], argument: T) -> None:
         """Starts work that nobody waits for, from any thread."""
         if self.is_usable:
             self.post(lambda: self._is_finishing or self.try_later(function(argument)))
 
-    def block(self, work: Work[T], undo: Undo[T] | None = None) -> T:
+    def block[T](self, work: Work[T], undo: Undo[T] | None = None) -> T:
         """Waits for work in a thread. If the caller is interrupted, cancels the work or undoes its result."""
         return self.open(work, undo, lambda result: result)
 
-    def open(self, work: Work[T], undo: Undo[T] | None, wrap: Callable[[T], H]) -> H:
+    def open[T, H](self, work: Work[T], undo: Undo[T] | None, wrap: Callable[[T], H]) -> H:
         """Like `block`. It also undoes the result if the caller is interrupted while `wrap` makes a handle for it."""
         if self.is_inside:
             work.close()
@@ -155,7 +153,7 @@ class Runner:
             self.post(job.abandon)
             raise
 
-    async def wait(self, work: Work[T], undo: Undo[T] | None = None) -> T:
+    async def wait[T](self, work: Work[T], undo: Undo[T] | None = None) -> T:
         """The same as `block`, for a task of another event loop."""
         job, loop = _Job(self, work, undo), asyncio.get_running_loop()
         done = loop.create_future()
@@ -172,7 +170,7 @@ class Runner:
             raise
         return job.result()
 
-    def clean_up(self, end: Undo[T], what: T) -> None:
+    def clean_up[T](self, end: Undo[T], what: T) -> None:
         """Waits for work that gives something up, and is safe to repeat. It goes on if the caller is interrupted."""
         try:
             if self.is_inside:
@@ -183,18 +181,18 @@ class Runner:
             self._repeat_after(error, end, what)
             raise
 
-    async def clean_up_async(self, end: Undo[T], what: T) -> None:
+    async def clean_up_async[T](self, end: Undo[T], what: T) -> None:
         try:
             await self.wait(end(what))
         except BaseException as error:
             self._repeat_after(error, end, what)
             raise
 
-    def _repeat_after(self, error: BaseException, end: Undo[T], what: T) -> None:
+    def _repeat_after[T](self, error: BaseException, end: Undo[T], what: T) -> None:
         if not isinstance(error, TenureError):
             self.detach(end, what)
 
-    def _submit(self, job: "_Job[T]", wake: host.Action) -> None:
+    def _submit[T](self, job: _Job[T], wake: host.Action) -> None:
         try:
             self.check()
         except TenureError:
@@ -203,7 +201,7 @@ class Runner:
         self._wake_at_end(wake)
         self.post(self._start, job, wake)
 
-    def _start(self, job: "_Job[T]", wake: host.Action) -> None:
+    def _start[T](self, job: _Job[T], wake: host.Action) -> None:
         if self._is_finishing:
             self._wake(wake)
         else:
@@ -260,7 +258,7 @@ class Runner:
         self.loop.call_soon(self.loop.call_soon, self.loop.stop)
 
 
-class _Job(Generic[T]):
+class _Job[T]:
     """Work that a caller waits for."""
 
     def __init__(self, runner: Runner, work: Work[T], undo: Undo[T] | None) -> None:
@@ -292,7 +290,7 @@ class _Job(Generic[T]):
             self._runner.try_later(self._undo(task.result()))
 
 
-class Shared(Generic[T]):
+class Shared[T]:
     """Work that runs once for all who ask for it at the same time. It goes on if they are cancelled."""
 
     def __init__(self, runner: Runner, work: Callable[[], Work[T]]) -> None:
@@ -313,13 +311,13 @@ def closed() -> Closed:
     return Closed("the client is closed. Open a new one.")
 
 
-async def outcome(task: asyncio.Task[T]) -> T:
+async def outcome[T](task: asyncio.Task[T]) -> T:
     """Waits for a task that goes on if the caller is cancelled."""
     await asyncio.wait([task])
     return task.result()
 
 
-async def in_thread(function: Callable[[], T]) -> T:
+async def in_thread[T](function: Callable[[], T]) -> T:
     """asyncio's own threads would be greenlets under gevent, and do not start while the program exits."""
     loop = asyncio.get_running_loop()
     done: asyncio.Future[T | Exception] = loop.create_future()
@@ -342,7 +340,7 @@ async def in_thread(function: Callable[[], T]) -> T:
     return result
 
 
-def fulfil(future: asyncio.Future[T], result: T) -> None:
+def fulfil[T](future: asyncio.Future[T], result: T) -> None:
     """Does nothing if its waiter has gone."""
     if not future.done():
         future.set_result(result)
@@ -358,7 +356,7 @@ def within(seconds: float) -> asyncio.Timeout:
     return asyncio.timeout(None if seconds == math.inf else seconds)
 
 
-async def first(*works: Work[T]) -> T:
+async def first[T](*works: Work[T]) -> T:
     """Returns the outcome of the work that ends first, and cancels the others."""
     tasks = [asyncio.create_task(work) for work in works]
     try:
