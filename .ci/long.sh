@@ -119,11 +119,11 @@ stage_holders() { with_program clients/scenarios/run.sh --long --seed="${TENURE_
 # All recipes of the libraries, and applications with their adapters, under all faults.
 stage_failover() { with_program clients/scenarios/run.sh --failover --seed="${TENURE_SEED:-1}"; }
 
-# The Python library under uWSGI, which has no wheel. Needs micromamba.
+# The Python library under uWSGI. It runs as the module `pyuwsgi`, because conda-forge builds the program only for older Pythons.
 stage_uwsgi() {
 	local bin
-	bin="$(scripts/install.sh conda uwsgi=2.0.31 python=3.12)"
-	TENURE_UWSGI="$bin/uwsgi" with_program clients/python/test.sh -k uwsgi
+	bin="$(scripts/install.sh pip clients/python/uwsgi.txt)"
+	TENURE_UWSGI="$bin/pyuwsgi" with_program clients/python/test.sh -k uwsgi
 }
 
 # The Java client on the oldest Java and on a recent one, with the tests that the gate omits. Needs micromamba.

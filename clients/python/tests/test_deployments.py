@@ -16,7 +16,7 @@ from ports import free_port
 from processes import Processes
 
 DEPLOYED = PACKAGE / "tests/deployed"
-# The program `uwsgi` with Python 3.11 or later, such as that of conda-forge. Its makers publish no wheel.
+# The program `uwsgi`, or `pyuwsgi` from uwsgi.txt. It must have the same version of Python as these tests.
 UWSGI = os.environ.get("TENURE_UWSGI")
 UWSGI_COMMAND = [UWSGI, "--die-on-term", "--need-app"]
 FORK_ERROR = "new uWSGI processes can hang"

@@ -63,15 +63,16 @@ def _enable_after_loading(lent: list[object]) -> bool:
         import ctypes  # Python can be built without it.
     except ImportError:
         return False
-    process = ctypes.PyDLL(None)
+    # As the module `pyuwsgi`, uWSGI is a library, whose symbols are not global.
+    process, python = ctypes.PyDLL(getattr(sys.modules.get("pyuwsgi"), "__file__", None)), ctypes.PyDLL(None)
     needed = ("uwsgi_manage_opt", "uwsgi_register_hook", "uwsgi_python_pre_uwsgi_fork", "gil_real_release")
     if not all(hasattr(process, name) for name in needed):
         return False
-    process.PyInterpreterState_Head.restype = process.PyInterpreterState_Main.restype = ctypes.c_void_p
+    python.PyInterpreterState_Head.restype = python.PyInterpreterState_Main.restype = ctypes.c_void_p
 
     def has_one_interpreter() -> bool:
         """Python's fork hooks would delete all others. The newest one is the head of the list."""
-        return bool(process.PyInterpreterState_Head() == process.PyInterpreterState_Main())
+        return bool(python.PyInterpreterState_Head() == python.PyInterpreterState_Main())
 
     def lend(text: str) -> object:
         lent.append(ctypes.create_string_buffer(text.encode()))
