@@ -40,7 +40,7 @@ provide() { PATH="$("$install" "$@"):$PATH"; }
 # Patroni and its Python are installed for each run, because the cache may be in a home directory that only root can read.
 provide_patroni() {
 	local bin
-	bin="$(umask 022 && TENURE_COMPAT_CACHE="$scratch" "$install" conda postgresql=18.6 python=3.12.12 pip=25.3 setuptools=80.9.0)"
+	bin="$(umask 022 && TENURE_COMPAT_CACHE="$scratch" "$install" conda postgresql=18.6 python=3.15.1 pip=26.2.1 setuptools=84.0.0)"
 	# python-etcd has no wheel. With build isolation, pip would build it with the latest setuptools.
 	(umask 022 && "$bin/pip" install --quiet --root-user-action ignore --no-deps --require-hashes --no-build-isolation -r "$tests/patroni.txt")
 	PATH="$PATH:$bin"
@@ -93,7 +93,7 @@ if runs discovery haproxy proxies; then provide debian haproxy; fi
 if runs vault; then provide conda vault=2.0.1; fi
 if runs consul_template; then provide gotool "$root/compat/consul/template"; fi
 if runs npm_consul; then
-	command -v npm >/dev/null || provide conda nodejs=22
+	command -v npm >/dev/null || provide conda nodejs=26
 	NODE_PATH="$("$install" npm "$root/compat/consul/npm")"
 	export NODE_PATH
 fi

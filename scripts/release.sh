@@ -9,7 +9,7 @@ usage() {
 
 		Builds the archive, the Debian package, the Python wheel, the jars with their POMs, and SHA256SUMS.
 
-		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, python3-venv, Python 3.11 or later, Maven, and JDK 17 or
+		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, Python 3.15 or later with venv, Maven, and JDK 25 or
 		later. The first run downloads the tools that build the wheel and the jars.
 
 		The program is built for this machine's architecture, and may not run with
@@ -42,8 +42,8 @@ check_tools() {
 		python3:python3-venv mvn:maven javac:default-jdk-headless tar:tar gzip:gzip sha256sum:coreutils; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool%:*} is missing. Install ${tool#*:}.")
 	done
-	if command -v python3 >/dev/null && ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-		missing+=("python3 is older than 3.11, or cannot create virtual environments. Install python3-venv.")
+	if command -v python3 >/dev/null && ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
+		missing+=("python3 is older than 3.15, or cannot create virtual environments. Install Python 3.15 with its module venv.")
 	fi
 	[ ${#missing[@]} = 0 ] || { printf 'error: %s\n' "${missing[@]}" >&2 && exit 2; }
 }
