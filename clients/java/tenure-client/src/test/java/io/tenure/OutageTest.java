@@ -54,7 +54,7 @@ class OutageTest extends ServerFixture {
     }
 
     @Test
-    void aWriteWithoutAnAnswerIsAppliedOnce() {
+    void aWriteWithoutAnAnswerIsAppliedOnce() throws Exception {
         tenure.ping();
         proxy.silenceResponses();
         CompletableFuture<Long> put = tenure.putAsync(name, new byte[1]);

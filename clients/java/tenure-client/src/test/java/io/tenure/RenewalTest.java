@@ -45,12 +45,12 @@ class RenewalTest extends ServerFixture {
     }
 
     @Test
-    void withOneEndpointRenewalsLeaveNoTimeForAnElection() {
-        long start = System.nanoTime();
-        tenure.grant(LeaseSpec.ttl(ofSeconds(5)));
-        awaitRenewals(tenure, 2);
-        // A third of the TTL, minus 15 %. With several endpoints, the interval is 933 ms.
-        assertThat(System.nanoTime() - start).isGreaterThan(ofMillis(2 * 1400).toNanos());
+    void renewalsLeaveTimeForAnElectionEvenWithOneEndpoint() {
+        other.grant(LeaseSpec.ttl(ofSeconds(8)));
+        tenure.grant(LeaseSpec.ttl(ofSeconds(4)));
+        awaitRenewals(other, 2);
+        // The intervals are 2667 ms and 267 ms. A third of the shorter TTL would allow at most 4 renewals.
+        assertThat(tenure.metric(Metric.RENEWALS)).isGreaterThan(6);
     }
 
     @Test

@@ -58,7 +58,7 @@ public final class Renewer {
         long third = remaining / 3;
         // It takes 1.5 to 2.4 s to replace a leader that hangs. If possible, that ends before the lease is at risk.
         long beforeElection = Math.max(2 * third - 2400 * MILLISECOND, 200 * MILLISECOND);
-        boolean outlastsElection = cluster.hasSeveralEndpoints() && 2 * third >= 1500 * MILLISECOND;
+        boolean outlastsElection = 2 * third >= 1500 * MILLISECOND;
         return Math.max(outlastsElection ? Math.min(third, beforeElection) : third, PAUSE_MIN);
     }
 

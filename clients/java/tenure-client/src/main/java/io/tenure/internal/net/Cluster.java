@@ -186,10 +186,6 @@ public final class Cluster {
         return members.current().renewals.established() != null;
     }
 
-    public boolean hasSeveralEndpoints() {
-        return members.all.size() > 1;
-    }
-
     /** An open stream does not show that its member answers. So one probe runs for all of them. */
     void monitor() {
         if (probed.isDone() && !members.followers.isEmpty()) {
