@@ -69,7 +69,7 @@ def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
         assert session.state is State.LOST and cache.get("k") is None and len(risks) == 1
 
 
-@pytest.mark.parametrize(("count", "ttl", "interval"), [(1, 4.5, 1.5), (2, 4.5, 0.6), (2, 3, 0.2), (2, 60, 20)])
+@pytest.mark.parametrize(("count", "ttl", "interval"), [(1, 4.5, 0.6), (2, 4.5, 0.6), (2, 3, 0.2), (2, 60, 20)])
 def test_renewals_leave_time_for_a_failover(monkeypatch, count, ttl, interval):
     with tenure.Client([free_address() for _ in range(count)]) as client:
         renewer = client._core.leases.renewer

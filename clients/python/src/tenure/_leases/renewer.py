@@ -6,7 +6,6 @@ import random
 from collections import defaultdict
 from collections.abc import Callable
 from operator import attrgetter
-from typing import TypeVar
 
 from .._net.cluster import Cluster
 from .._net.hedge import PAUSE
@@ -17,8 +16,6 @@ from .._wire import leases as wire
 from ..errors import Cause, Loss, TenureError, Unavailable
 from .hold import State
 from .lease import LIFETIME_OVER, UNANSWERED, Lease, RenewalParams
-
-_K = TypeVar("_K")
 
 BATCH_MAX = 10_000
 # The time between two renewals has this many slots. A lease is renewed at the start of its slot: up to 15 % early.
@@ -64,7 +61,8 @@ class Renewer:
     def _schedule(self, leases: list[Lease], sent_at: float, remaining: float) -> None:
         interval = max(remaining / 3, INTERVAL_MIN)
         # It takes 1.5 to 2.4 s to replace a leader that hangs. That should end before the lease is at risk.
-        if 2 * interval >= 1.5 and len(self._cluster.members) > 1:
+        # This also applies to a single endpoint, because it can be a proxy for several members.
+        if 2 * interval >= 1.5:
             interval = min(interval, max(2 * interval - 2.4, 0.2))
         # Rounded, so that leases with similar times share their slots.
         width = float(f"{3 * interval:.2g}") / 3 / SLOTS
@@ -169,7 +167,7 @@ class Renewer:
         return renewed, refused
 
 
-def _grouped(leases: list[Lease], key: Callable[[Lease], _K]) -> dict[_K, list[Lease]]:
+def _grouped[K](leases: list[Lease], key: Callable[[Lease], K]) -> dict[K, list[Lease]]:
     if len(keys := set(map(key, leases))) == 1:
         return {keys.pop(): leases}
     groups = defaultdict(list)
