@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compares the locks of Tenure, Curator on ZooKeeper, and Redisson on Redis, and prints a Markdown table. It takes about 8 minutes, and
-# needs JDK 17, Maven and micromamba.
+# needs JDK 25, Maven 3.10 and micromamba.
 #
 #   clients/java/bench.sh [OPTION…]
 #   clients/java/bench.sh caches [--rounds N] [--seconds N] [--warm-up N]

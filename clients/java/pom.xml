@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The libraries for Java. `mvn install` builds them with JDK 17 or later. test.sh adds the linters and the tests. -->
+<!-- The libraries for Java. `mvn install` builds them with JDK 25. test.sh adds the linters and the tests. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.tenure</groupId>
@@ -22,12 +22,16 @@
   </modules>
 
   <properties>
-    <maven.compiler.release>8</maven.compiler.release>
+    <!-- The libraries set older releases, because they run inside their users' applications. -->
+    <maven.compiler.release>25</maven.compiler.release>
+    <lint.release>${maven.compiler.release}</lint.release>
+    <!-- Options that a module adds to those of Error Prone. -->
+    <errorprone.module/>
     <maven.test.skip>true</maven.test.skip>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <!-- The same source gives the same jars. -->
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
-    <junit.version>5.14.5</junit.version>
+    <junit.version>6.1.3</junit.version>
     <!-- Each library sets its own. -->
     <module.name>io.tenure.program</module.name>
     <excludedGroups>long</excludedGroups>
@@ -57,7 +61,7 @@
     <dependency>
       <groupId>org.awaitility</groupId>
       <artifactId>awaitility</artifactId>
-      <version>4.4.0</version>
+      <version>4.4.1</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -77,8 +81,29 @@
     </resources>
     <plugins>
       <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireJavaVersion>
+                  <version>25</version>
+                </requireJavaVersion>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
         <artifactId>maven-source-plugin</artifactId>
-        <version>3.4.0</version>
+        <version>3.5.0</version>
         <executions>
           <execution>
             <goals>
@@ -109,7 +134,7 @@
         </plugin>
         <plugin>
           <artifactId>maven-surefire-plugin</artifactId>
-          <version>3.6.1</version>
+          <version>3.7.0</version>
           <configuration>
             <redirectTestOutputToFile>true</redirectTestOutputToFile>
             <!-- A test that ignores interrupts outlasts its own timeout. -->
@@ -182,21 +207,21 @@
       </modules>
       <properties>
         <maven.test.skip>false</maven.test.skip>
-        <!-- Later versions need JDK 21. .mvn/jvm.config gives it access to the compiler. -->
-        <errorprone.version>2.42.0</errorprone.version>
+        <!-- .mvn/jvm.config gives it access to the compiler. -->
+        <errorprone.version>2.54.0</errorprone.version>
         <!-- These checks ask for syntax and methods that Java 8 lacks. -->
         <errorprone.syntax>-Xep:PatternMatchingInstanceof:OFF -Xep:StatementSwitchToExpressionSwitch:OFF</errorprone.syntax>
-        <errorprone.methods>-Xep:JavaDurationGetSecondsToToSeconds:OFF</errorprone.methods>
+        <errorprone.java8>${errorprone.syntax} -Xep:JavaDurationGetSecondsToToSeconds:OFF</errorprone.java8>
         <!-- It flags each callback that is added to a CompletableFuture, and the client consists of those. -->
         <errorprone.futures>-Xep:FutureReturnValueIgnored:OFF</errorprone.futures>
         <errorprone.imports>-Xep:RemoveUnusedImports:WARN -Xep:WildcardImport:WARN</errorprone.imports>
-        <errorprone>-Xplugin:ErrorProne ${errorprone.imports} ${errorprone.syntax} ${errorprone.methods} ${errorprone.futures}</errorprone>
+        <errorprone>-Xplugin:ErrorProne ${errorprone.imports} ${errorprone.futures} ${errorprone.module}</errorprone>
       </properties>
       <build>
         <plugins>
           <!--
-            The linters compile the sources again for Java 17, and nothing uses their output. For Java 8, javac warns that JSpecify names
-            ElementType.MODULE, and no flag disables only this warning. They also skip generated code in this way.
+            The linters compile the sources again without the generated code, and nothing uses their output. They cannot use release 8:
+            javac then warns that JSpecify names ElementType.MODULE, and no flag disables only this warning.
           -->
           <plugin>
             <artifactId>maven-compiler-plugin</artifactId>
@@ -210,7 +235,7 @@
                 <configuration>
                   <compileSourceRoots>${project.build.sourceDirectory}</compileSourceRoots>
                   <outputDirectory>${project.build.directory}/lint-main</outputDirectory>
-                  <testRelease>17</testRelease>
+                  <testRelease>${lint.release}</testRelease>
                   <showWarnings>true</showWarnings>
                   <compilerArgs>
                     <arg>-Xlint:all,-processing</arg>
@@ -244,7 +269,7 @@
                 <configuration>
                   <compileSourceRoots>${project.build.testSourceDirectory}</compileSourceRoots>
                   <outputDirectory>${project.build.directory}/lint-tests</outputDirectory>
-                  <testRelease>17</testRelease>
+                  <testRelease>${lint.release}</testRelease>
                   <showWarnings>true</showWarnings>
                   <compilerArgs>
                     <arg>-Xlint:all,-processing</arg>

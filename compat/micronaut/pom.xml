@@ -4,7 +4,7 @@
   <artifactId>micronaut</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencyManagement>
@@ -12,7 +12,7 @@
       <dependency>
         <groupId>io.micronaut.platform</groupId>
         <artifactId>micronaut-platform</artifactId>
-        <version>4.10.8</version>
+        <version>4.10.21</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>

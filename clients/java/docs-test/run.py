@@ -19,7 +19,7 @@ PAGES = ["docs/guides/java.md", "docs/guides/spring-cache.md", "docs/reference/j
 SOURCES = ["LICENSE", "clients/java", "crates/tenure-proto/proto"]
 ENDPOINT = "127.0.0.1:2379"
 # The oldest and the newest that the starter supports.
-BOOT_VERSIONS = ["3.2.12", "4.2.0"]
+BOOT_VERSIONS = ["3.2.12", "4.2.1"]
 # These JVMs run too briefly to gain from the optimizing compiler.
 JVM_FLAGS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 

@@ -10,7 +10,6 @@
   <artifactId>tenure-driver</artifactId>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
     <maven.install.skip>true</maven.install.skip>
     <maven.deploy.skip>true</maven.deploy.skip>
     <maven.javadoc.skip>true</maven.javadoc.skip>

@@ -10,7 +10,6 @@
   <artifactId>tenure-shop</artifactId>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
     <maven.install.skip>true</maven.install.skip>
     <maven.deploy.skip>true</maven.deploy.skip>
     <boot.name>boot3</boot.name>
@@ -46,7 +45,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
-      <version>7.10.1</version>
+      <version>7.12.0</version>
     </dependency>
     <!-- The compiler warns if it cannot read the annotations on Spring's classes. -->
     <dependency>
@@ -84,7 +83,7 @@
       <id>boot4</id>
       <properties>
         <boot.name>boot4</boot.name>
-        <boot.version>4.2.0</boot.version>
+        <boot.version>4.2.1</boot.version>
       </properties>
     </profile>
   </profiles>

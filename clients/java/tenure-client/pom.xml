@@ -12,8 +12,14 @@
 
   <properties>
     <module.name>io.tenure</module.name>
-    <grpc.version>1.85.1</grpc.version>
-    <protobuf.version>4.36.2</protobuf.version>
+    <maven.compiler.release>8</maven.compiler.release>
+    <lint.release>17</lint.release>
+    <errorprone.module>${errorprone.java8}</errorprone.module>
+    <!-- The tests also run on Java 8, and JUnit 6 needs Java 17. -->
+    <junit.version>5.14.5</junit.version>
+    <grpc.version>1.86.0</grpc.version>
+    <netty.version>4.2.22.Final</netty.version>
+    <protobuf.version>4.37.1</protobuf.version>
   </properties>
 
   <!-- They are optional, so that the other modules see only the jar, as users do. -->
@@ -28,6 +34,25 @@
       <groupId>io.grpc</groupId>
       <artifactId>grpc-protobuf-lite</artifactId>
       <version>${grpc.version}</version>
+      <optional>true</optional>
+    </dependency>
+    <!-- These replace the older Netty that gRPC asks for. Netty's BOM would stay in the POM that users get. -->
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-codec-http2</artifactId>
+      <version>${netty.version}</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-handler-proxy</artifactId>
+      <version>${netty.version}</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-transport-native-unix-common</artifactId>
+      <version>${netty.version}</version>
       <optional>true</optional>
     </dependency>
     <dependency>
@@ -74,9 +99,9 @@
       <plugin>
         <groupId>io.github.ascopes</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
-        <version>3.10.3</version>
+        <version>5.1.14</version>
         <configuration>
-          <protocVersion>${protobuf.version}</protocVersion>
+          <protoc>${protobuf.version}</protoc>
           <liteOnly>true</liteOnly>
           <embedSourcesInClassOutputs>false</embedSourcesInClassOutputs>
           <ignoreProjectDependencies>true</ignoreProjectDependencies>

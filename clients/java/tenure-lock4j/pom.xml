@@ -12,6 +12,11 @@
 
   <properties>
     <module.name>io.tenure.lock4j</module.name>
+    <maven.compiler.release>8</maven.compiler.release>
+    <lint.release>17</lint.release>
+    <errorprone.module>${errorprone.java8}</errorprone.module>
+    <!-- The tests also run on Java 8, and JUnit 6 needs Java 17. -->
+    <junit.version>5.14.5</junit.version>
     <boot.version>2.7.18</boot.version>
   </properties>
 

@@ -14,9 +14,9 @@
     <module.name>io.tenure.spring</module.name>
     <maven.compiler.release>17</maven.compiler.release>
     <boot.version>3.5.16</boot.version>
-    <boot4.version>4.2.0</boot4.version>
-    <cloud.version>4.3.0</cloud.version>
-    <shedlock.version>7.10.1</shedlock.version>
+    <boot4.version>4.2.1</boot4.version>
+    <cloud.version>4.3.3</cloud.version>
+    <shedlock.version>7.12.0</shedlock.version>
     <!-- Applications on Boot 3 do not have this jar. -->
     <maven.test.dependency.excludes>org.springframework.boot:spring-boot-health</maven.test.dependency.excludes>
   </properties>
@@ -149,7 +149,7 @@
     <dependency>
       <groupId>org.checkerframework</groupId>
       <artifactId>checker-qual</artifactId>
-      <version>3.49.5</version>
+      <version>4.5.0</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -246,7 +246,7 @@
       <id>boot4</id>
       <properties>
         <boot.version>${boot4.version}</boot.version>
-        <cloud.version>5.1.0</cloud.version>
+        <cloud.version>5.1.1</cloud.version>
         <maven.test.dependency.excludes>none:none</maven.test.dependency.excludes>
         <failIfNoTests>true</failIfNoTests>
       </properties>

@@ -10,10 +10,9 @@
   <artifactId>tenure-webapp</artifactId>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
     <maven.install.skip>true</maven.install.skip>
     <maven.deploy.skip>true</maven.deploy.skip>
-    <boot.version>3.5.16</boot.version>
+    <boot.version>4.2.1</boot.version>
   </properties>
 
   <dependencyManagement>
@@ -36,7 +35,7 @@
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-starter-web</artifactId>
+      <artifactId>spring-boot-starter-webmvc</artifactId>
     </dependency>
     <dependency>
       <groupId>org.springframework.session</groupId>
@@ -45,14 +44,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
-      <version>7.10.1</version>
-    </dependency>
-    <!-- The compiler warns if it cannot read the annotations on Spring's classes. -->
-    <dependency>
-      <groupId>com.google.code.findbugs</groupId>
-      <artifactId>jsr305</artifactId>
-      <version>3.0.2</version>
-      <scope>provided</scope>
+      <version>7.12.0</version>
     </dependency>
   </dependencies>
 

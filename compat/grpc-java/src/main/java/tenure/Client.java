@@ -45,7 +45,7 @@ public final class Client {
         .map(call -> ClientCalls.futureUnaryCall(call, Empty.getDefaultInstance()))
         .toList();
     try {
-      respond(exchange, 200, Futures.allAsList(calls).get().get(0).getValue());
+      respond(exchange, 200, Futures.allAsList(calls).get().getFirst().getValue());
     } catch (ExecutionException | InterruptedException e) {
       var status = Status.fromThrowable(e);
       respond(exchange, 502, status.getCode().value() + " " + status);

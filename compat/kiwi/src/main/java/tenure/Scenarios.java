@@ -173,9 +173,9 @@ public final class Scenarios {
     expect(List.of("bank/a", "bank/b", "lock", "bank/a"), results.stream().map(Value::getKey).toList());
     expect(value("bank/a"), results.get(3));
     expect(Optional.of("10"), results.get(3).getValueAsString());
-    expect(3L, results.get(0).getFlags());
+    expect(3L, results.getFirst().getFlags());
     expect(Optional.of(session), results.get(2).getSession());
-    var index = BigInteger.valueOf(results.get(0).getModifyIndex());
+    var index = BigInteger.valueOf(results.getFirst().getModifyIndex());
     expect(index.longValue(), value("bank/b").getModifyIndex());
 
     Operation[] transfer = {
@@ -187,7 +187,7 @@ public final class Scenarios {
     expectStatus(409, () -> transact(operation(Verb.SET, "bank/c").value("30").build(), transfer[1]));
     results = transact(operation(Verb.GET_TREE, "bank/").build());
     expect(List.of(value("bank/a")), results);
-    expect(Optional.of("5"), results.get(0).getValueAsString());
+    expect(Optional.of("5"), results.getFirst().getValueAsString());
 
     transact(operation(Verb.DELETE_TREE, "bank/").build(), operation(Verb.UNLOCK, "lock").session(session).build());
     expect(List.of(), otherKeys.getValues("bank/"));

@@ -2,9 +2,11 @@ package io.tenure;
 
 import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import java.io.IOException;
+import java.io.InputStreamReader;
 import java.net.URI;
 import java.util.Arrays;
 import java.util.Scanner;
@@ -39,7 +41,7 @@ class LostClaimsTest extends StreamFixture {
     }
 
     private int watchCount() throws IOException {
-        try (Scanner metrics = new Scanner(URI.create(server.endpoint() + "/metrics").toURL().openStream(), "UTF-8")) {
+        try (Scanner metrics = new Scanner(new InputStreamReader(URI.create(server.endpoint() + "/metrics").toURL().openStream(), UTF_8))) {
             return Integer.parseInt(metrics.findWithinHorizon("(?<=\netcd_debugging_mvcc_watcher_total )[0-9]+", 0));
         }
     }

@@ -159,6 +159,10 @@ class ReleaseTest extends ServerFixture {
 
     @Test
     void theInterruptForALossEndsWithTheBlock() {
+        assertNoInterruptAfterALostBlock();
+    }
+
+    private void assertNoInterruptAfterALostBlock() {
         assertThatThrownBy(() -> {
             try (HeldLock held = tenure.lock(name).acquire().interruptOnLoss()) {
                 breakAndAwaitInterrupt(held);
@@ -186,7 +190,7 @@ class ReleaseTest extends ServerFixture {
     void aLostLockThatIsNeverClosedKeepsNoLaterInterrupt() throws Exception {
         breakAndAwaitInterrupt(tenure.lock(name).acquire().interruptOnLoss());
         assertThat(Thread.interrupted()).isTrue();
-        theInterruptForALossEndsWithTheBlock();
+        assertNoInterruptAfterALostBlock();
     }
 
     private void breakAndAwaitInterrupt(HeldLock held) {

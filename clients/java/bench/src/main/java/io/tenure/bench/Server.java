@@ -64,7 +64,7 @@ enum Server {
     private static boolean listens(int port) throws IOException {
         try (Socket socket = new Socket(InetAddress.getLoopbackAddress(), port)) {
             return socket.isConnected();
-        } catch (ConnectException e) {
+        } catch (ConnectException _) {
             return false;
         }
     }

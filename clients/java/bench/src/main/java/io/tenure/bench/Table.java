@@ -35,12 +35,12 @@ final class Table {
     /** Tenure comes first, if it takes part. */
     Table(List<? extends Column> libraries) {
         this.libraries = List.copyOf(libraries);
-        rivals = libraries.get(0).title().equals("Tenure") ? this.libraries.subList(1, libraries.size()) : List.of();
+        rivals = libraries.getFirst().title().equals("Tenure") ? this.libraries.subList(1, libraries.size()) : List.of();
     }
 
     void add(String title, String format, Column library, double sample) {
-        Row row = rows.computeIfAbsent(title, absent -> new Row(format, new HashMap<>()));
-        row.samples().computeIfAbsent(library, absent -> new ArrayList<>()).add(sample);
+        Row row = rows.computeIfAbsent(title, _ -> new Row(format, new HashMap<>()));
+        row.samples().computeIfAbsent(library, _ -> new ArrayList<>()).add(sample);
     }
 
     String markdown() {
@@ -48,7 +48,7 @@ final class Table {
         text.append("|---|").append("--:|".repeat(libraries.size() + rivals.size())).append('\n');
         rows.forEach((title, row) ->
                 text.append(line(title, library -> String.format(Locale.ROOT, row.format(), row.median(library)),
-                        rival -> row.ratio(libraries.get(0), rival))));
+                        rival -> row.ratio(libraries.getFirst(), rival))));
         return text.toString();
     }
 

@@ -103,7 +103,7 @@ final class Driver {
         if (loss.kind() == Loss.Kind.DEADLINE_PASSED) {
             return lost("deadline", "");
         }
-        LeaseInfo.End end = lease.endAsync().exceptionally(error -> null).join();
+        LeaseInfo.End end = lease.endAsync().exceptionally(_ -> null).join();
         if (end == null) {
             return lost("unknown", "");
         }
@@ -132,7 +132,7 @@ final class Driver {
             lock = lock.ephemeral();
         }
         HeldLock held = command.has("timeout_ms") ? lock.acquire(command.millis("timeout_ms")) : lock.acquire();
-        held.onLost(loss -> new Event("lock_lost").with("name", held.name()).with("at_ns", BootClock.nanos()).print());
+        held.onLost(_ -> new Event("lock_lost").with("name", held.name()).with("at_ns", BootClock.nanos()).print());
         return push(held);
     }
 
@@ -163,7 +163,7 @@ final class Driver {
         List<Lease> granted = tenure.grantAll(Collections.nCopies(command.count("count"), describeLease(command)));
         for (Lease lease : granted) {
             leases.put(lease.id(), lease);
-            lease.onLost(loss -> new Event("lease_lost").with("id", lease.id()).print());
+            lease.onLost(_ -> new Event("lease_lost").with("id", lease.id()).print());
         }
         return granted.stream().map(Lease::id).toList();
     }
@@ -181,8 +181,8 @@ final class Driver {
 
     private void burst(String key, int count) {
         CompletableFuture<?>[] reads = new CompletableFuture<?>[count];
-        Arrays.setAll(reads, i -> tenure.getAsync(key));
-        CompletableFuture.allOf(reads).exceptionally(error -> null).join();
+        Arrays.setAll(reads, _ -> tenure.getAsync(key));
+        CompletableFuture.allOf(reads).exceptionally(_ -> null).join();
     }
 
     private void watch(String prefix) {
@@ -229,6 +229,6 @@ final class Driver {
     }
 
     private Deque<HeldLock> stack(String name) {
-        return stacks.computeIfAbsent(name, absent -> new ConcurrentLinkedDeque<>());
+        return stacks.computeIfAbsent(name, _ -> new ConcurrentLinkedDeque<>());
     }
 }

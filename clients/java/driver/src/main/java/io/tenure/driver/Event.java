@@ -27,16 +27,14 @@ final class Event {
     }
 
     private static String kindOf(Exception error) {
-        if (error instanceof LockTimeoutException) {
-            return "timeout";
-        } else if (error instanceof LeaseLostException) {
-            return "lost";
-        } else if (error instanceof InvalidArgumentException) {
-            return "invalid";
-        } else if (error instanceof UnavailableException || error instanceof UnknownOutcomeException) {
-            return "unavailable";
-        }
-        return error instanceof PermissionException ? "permission" : "other";
+        return switch (error) {
+            case LockTimeoutException _ -> "timeout";
+            case LeaseLostException _ -> "lost";
+            case InvalidArgumentException _ -> "invalid";
+            case UnavailableException _, UnknownOutcomeException _ -> "unavailable";
+            case PermissionException _ -> "permission";
+            default -> "other";
+        };
     }
 
     Event with(String field, @Nullable String value) {

@@ -23,7 +23,7 @@ final class LeaderLoop implements Runnable {
     public void run() {
         while (true) {
             try {
-                tenure.grant(LeaseSpec.ttl(command.millis("ttl_ms"))).election(command.name()).lead("java", leadership -> work());
+                tenure.grant(LeaseSpec.ttl(command.millis("ttl_ms"))).election(command.name()).lead("java", _ -> work());
                 return;
             } catch (LeaseLostException | UnavailableException e) {
                 // The loop has its own lease, to get the TTL of the command. So it must replace that lease itself.

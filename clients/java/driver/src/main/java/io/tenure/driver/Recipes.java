@@ -114,7 +114,7 @@ final class Recipes {
         WebSessions sessions = sessions(command);
         WebSessionId id = sessionId(command);
         List<CompletableFuture<WebSession>> changes = IntStream.range(0, command.has("times") ? command.count("times") : 1)
-                .mapToObj(i -> sessions.changeAsync(id, old -> old.with("count", countIn(old) + 1))).toList();
+                .mapToObj(_ -> sessions.changeAsync(id, old -> old.with("count", countIn(old) + 1))).toList();
         return changes.stream().map(Blocking::join).max(Comparator.comparingLong(session -> countIn(session.content()))).orElseThrow();
     }
 

@@ -31,7 +31,7 @@ final class Worker implements Runnable {
             while (true) {
                 takeTurn();
             }
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             Thread.currentThread().interrupt();
         }
     }
@@ -43,7 +43,7 @@ final class Worker implements Runnable {
             } finally {
                 event("released", held).with("at_ns", BootClock.nanos()).print();
             }
-        } catch (TenureException e) {
+        } catch (TenureException _) {
             Thread.sleep(50);
         }
     }
@@ -77,7 +77,7 @@ final class Worker implements Runnable {
             return "applied";
         } catch (LeaseLostException | UnavailableException e) {
             return "refused";
-        } catch (TenureException e) {
+        } catch (TenureException _) {
             return "unknown";
         }
     }

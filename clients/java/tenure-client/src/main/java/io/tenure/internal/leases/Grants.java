@@ -39,6 +39,7 @@ public final class Grants {
     private final LeaseMonitor monitor;
     private final String holder;
     private final Map<Long, HeldLease> held = new HashMap<>();
+    @SuppressWarnings("UndefinedEquals") // Futures are compared by identity.
     private final Set<CompletableFuture<?>> inProgress = new HashSet<>();
 
     public Grants(Loop loop, LeaseCalls calls, Renewer renewer, Revoker revoker, String holder) {

@@ -26,6 +26,7 @@ public final class Revoker {
     private final LeaseCalls calls;
     /** The next requests, by what they have besides their IDs. */
     private final Map<RevokeRequest, Map<Long, CompletableFuture<Void>>> unsent = new HashMap<>();
+    @SuppressWarnings("UndefinedEquals") // Futures are compared by identity.
     private final Set<CompletableFuture<Void>> unanswered = new HashSet<>();
 
     public Revoker(Loop loop, LeaseCalls calls) {

@@ -35,6 +35,7 @@ final class Link {
     private final Endpoint endpoint;
     /** Includes those that are being opened or closed. The thread that creates one adds it, because the loop may have stopped. */
     private final Set<Connection> connections = ConcurrentHashMap.newKeySet();
+    @SuppressWarnings("UndefinedEquals") // Futures are compared by identity.
     private final Set<CompletableFuture<Connection>> waiters = new LinkedHashSet<>();
     private @Nullable Connection current;
     private @Nullable RuntimeException failure;

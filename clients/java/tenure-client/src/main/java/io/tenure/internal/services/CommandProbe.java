@@ -50,7 +50,7 @@ public final class CommandProbe implements Callable<Health> {
             int count = pipe.read(chunk, 0, Math.min(pipe.available(), chunk.length));
             boolean isFull = output.size() > Output.BYTES_MAX;
             if (hasExited && (count <= 0 || isFull)) {
-                return output.toString(UTF_8.name());
+                return new String(output.toByteArray(), UTF_8);
             } else if (count <= 0) {
                 process.waitFor(POLL_MILLIS, TimeUnit.MILLISECONDS);
             } else if (!isFull) {

@@ -57,6 +57,7 @@ final class Listing {
     }
 
     /** A listing with kept instances has no sources, so that {@link #next} does not return it again. */
+    @SuppressWarnings("ReferenceEquality") // If nothing is kept, restore returns its argument.
     Listing withKept(Recovery recovery, Listing before, long now) {
         List<Instance> instances = recovery.restore(before.healthy, all, this::hasMaintenance, now);
         return instances == all ? this : new Listing(instances, decoded, Collections.emptyList(), inMaintenance);

@@ -44,6 +44,7 @@ final class RegistrationHandle implements Registration {
     private final Registrar registrar;
     private final Rounds rounds;
     private final List<Checker> checkers = new ArrayList<>();
+    @SuppressWarnings("UndefinedEquals") // Futures are compared by identity.
     private final Set<CompletableFuture<Void>> waiters = new HashSet<>();
     /** The latest report that the loop has not taken yet. So a burst of reports queues only one task. */
     private final AtomicReference<Optional<Health>> inbox = new AtomicReference<>(Optional.empty());

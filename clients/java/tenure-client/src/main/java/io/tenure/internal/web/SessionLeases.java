@@ -37,6 +37,7 @@ final class SessionLeases {
     /** The leases to renew, by their idle timeout in milliseconds. */
     private final Map<Long, Set<Long>> batches = new HashMap<>();
     /** The batches that have no response yet. Closing the client waits for them too. */
+    @SuppressWarnings("UndefinedEquals") // Futures are compared by identity.
     private final Set<CompletableFuture<Void>> unanswered = new HashSet<>();
 
     SessionLeases(Core core) {
