@@ -21,7 +21,8 @@ _WITH = bytes([opcode.opmap["COPY"], opcode.opmap["LOAD_SPECIAL"]])
 class Guard:
     """Calls a function when an object is dropped, unless it is dismissed before."""
 
-    _finalizer: weakref.finalize[..., Any] | None = None
+    # The class is generic only for type checkers.
+    _finalizer: "weakref.finalize[..., Any] | None" = None  # noqa: UP037
 
     def arm(self, target: object, action: Callable[[], object]) -> None:
         self._finalizer = weakref.finalize(target, action)
