@@ -124,6 +124,12 @@
       <version>1.1.10.13</version>
       <scope>runtime</scope>
     </dependency>
+    <!-- Spring needs it at run time, and the parent's scope is `provided`. -->
+    <dependency>
+      <groupId>org.jspecify</groupId>
+      <artifactId>jspecify</artifactId>
+      <version>${jspecify.version}</version>
+    </dependency>
   </dependencies>
 
   <build>

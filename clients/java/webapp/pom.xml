@@ -46,6 +46,12 @@
       <artifactId>shedlock-spring</artifactId>
       <version>7.12.0</version>
     </dependency>
+    <!-- Spring needs it at run time, and the parent's scope is `provided`. -->
+    <dependency>
+      <groupId>org.jspecify</groupId>
+      <artifactId>jspecify</artifactId>
+      <version>${jspecify.version}</version>
+    </dependency>
   </dependencies>
 
   <build>
