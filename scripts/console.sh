@@ -15,20 +15,15 @@
 #   CHROMIUM_BIN           the browser [chromium-headless-shell, chromium, chromium-browser or google-chrome on the PATH]
 #   ETCD_BIN               etcd for the tests. If not set, it is built, which needs Go
 #
-# Without Node 20.19 or 22.12 and npm, it installs them with micromamba.
+# Without Node 26 and npm, it installs them with micromamba.
 set -euo pipefail
 [ -z "${TENURE_BIN:-}" ] || TENURE_BIN="$(realpath "$TENURE_BIN")"
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# The linter needs these versions.
-has_node() {
-	command -v npm >/dev/null && node -e '
-		const [major, minor] = process.versions.node.split(".").map(Number);
-		process.exit(major > 22 || (major === 22 && minor >= 12) || (major === 20 && minor >= 19) ? 0 : 1)'
-}
+has_node() { command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)'; }
 
 packages() {
-	has_node || PATH="$(scripts/install.sh conda nodejs=22):$PATH"
+	has_node || PATH="$(scripts/install.sh conda nodejs=26):$PATH"
 	cmp -s console/package-lock.json console/node_modules/.installed && return
 	(cd console && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed)
 }

@@ -1,11 +1,11 @@
 module tenure-consul
 
-go 1.26.7
+go 1.27.0
 
 require (
-	github.com/hashicorp/consul/api v1.34.5
-	golang.org/x/net v0.61.0
-	golang.org/x/sys v0.49.0
+	github.com/hashicorp/consul/api v1.35.0
+	golang.org/x/net v0.65.0
+	golang.org/x/sys v0.51.0
 )
 
 require (

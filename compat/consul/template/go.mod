@@ -1,7 +1,7 @@
 // Sets the version of consul-template, which scripts/install.sh builds.
 module tenure-consul-template
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/hashicorp/consul-template
 
