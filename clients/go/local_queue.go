@@ -196,7 +196,7 @@ type childGrant struct {
 }
 
 func (s *Session) grantChild(ctx context.Context, persist func(func() error) error) (child childGrant, err error) {
-	spec := Spec{Parent: s.id, Holder: s.spec.Holder, Reserved: s.spec.Reserved, Forget: true}
+	spec := Spec{Parent: s.id, Holder: s.spec.Holder, Reserved: s.spec.Reserved}
 	if child.request, err = spec.request(); err != nil {
 		return child, err
 	}

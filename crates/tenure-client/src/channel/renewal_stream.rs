@@ -162,11 +162,14 @@ impl<R: Renewal> RenewalStream<R> {
                 pause = (pause * 2).min(hedge_delay);
             }
         };
+        // With a single endpoint, the pair takes the place of the copies for the other members.
+        let pair_delay =
+            if self.client.endpoints().count() > 1 { hedge_delay + PAIR_DELAY } else { hedge_delay };
         let answered = tokio::select! {
             biased;
             answered = own => answered,
             answered = self.client.ask_others(first.as_ref(), hedge_delay, copy.clone()) => Ok(answered),
-            Some(answered) = ask_twice(&self.client, hedge_delay + PAIR_DELAY, copy) => Ok(answered),
+            Some(answered) = ask_twice(&self.client, pair_delay, copy) => Ok(answered),
             () = time::sleep(timeout) => Err(last_error.unwrap_or_else(|| timed_out(&self.client, asked.as_ref(), timeout))),
         };
         unanswered.settle();
@@ -191,10 +194,6 @@ impl<R: Renewal> RenewalStream<R> {
     /// The time since the last answer on the open stream.
     fn idle(&self) -> Duration {
         self.open.as_ref().map_or(Duration::ZERO, |_| self.answered_at.until(Moment::now()))
-    }
-
-    pub(crate) fn can_fail_over(&self) -> bool {
-        self.client.endpoints().count() > 1
     }
 
     /// Whether the last renewal was sent once and answered. If not, a member may still apply it, even after later ones.

@@ -394,7 +394,7 @@ impl Session {
         let own = &self.0.grant.details()?.lease;
         let holder = own.holder.clone();
         let reserved = !own.reserved_for.is_empty();
-        Some(NewLease { parent: own.id, holder, reserved, forget: true, ..NewLease::default() })
+        Some(NewLease { parent: own.id, holder, reserved, ..NewLease::default() })
     }
 
     pub(crate) fn entry_queues(&self) -> &LocalQueues<Group> {

@@ -84,13 +84,6 @@ impl Api {
         }
     }
 
-    pub(super) fn can_fail_over(&self) -> bool {
-        match self {
-            Api::Etcd { stream, .. } => stream.can_fail_over(),
-            Api::Tenure(tenure) => tenure.stream.can_fail_over(),
-        }
-    }
-
     pub(super) fn is_cluster_replaced(&self) -> bool {
         match self {
             Api::Etcd { stream, .. } => stream.is_cluster_replaced(),

@@ -370,8 +370,7 @@ impl Renewer {
     async fn keep(&mut self, granted: Duration, mut claim: ClaimWatch) -> Loss {
         // A child without a TTL has the time of its parent.
         let mut remaining = if granted.is_zero() { self.deadline.remaining() } else { granted };
-        let can_fail_over = self.api.can_fail_over();
-        let mut pause = first_pause(granted, self.deadline.remaining(), can_fail_over);
+        let mut pause = first_pause(granted, self.deadline.remaining());
         let mut retry_pause = RETRY_PAUSE_MIN;
         let mut is_last = false;
         loop {
@@ -415,7 +414,7 @@ impl Renewer {
                         self.sleep(Duration::MAX).await;
                         return Loss::Stopped { id: self.id };
                     }
-                    pause = next_pause(&renewed, Moment::now(), can_fail_over).max(TICK);
+                    pause = next_pause(&renewed, Moment::now()).max(TICK);
                     continue;
                 }
                 Ok(Err(loss)) => return loss,
@@ -459,22 +458,23 @@ impl Renewer {
 }
 
 /// If the answer to the grant was slow, the lease is renewed earlier, because the TTL counts from when the request was sent.
-fn first_pause(granted: Duration, left: Duration, can_fail_over: bool) -> Duration {
+fn first_pause(granted: Duration, left: Duration) -> Duration {
     // After its TTL was shortened, a lease can have much more time left. A child without a TTL is not renewed.
     let left = if granted.is_zero() { left } else { left.min(granted) };
-    left.saturating_sub(granted - jittered(interval(granted, can_fail_over)))
+    left.saturating_sub(granted - jittered(interval(granted)))
 }
 
 /// The same applies after a slow answer to a renewal.
-fn next_pause(renewed: &Renewed, now: Moment, can_fail_over: bool) -> Duration {
-    jittered(interval(renewed.remaining, can_fail_over)).saturating_sub(renewed.sent_at.until(now))
+fn next_pause(renewed: &Renewed, now: Moment) -> Duration {
+    jittered(interval(renewed.remaining)).saturating_sub(renewed.sent_at.until(now))
 }
 
-/// The time between renewals. It is shorter than usual if a failover then ends before the lease is at risk.
-fn interval(ttl: Duration, can_fail_over: bool) -> Duration {
+/// The time between renewals. It is shorter than usual if a failover then ends before the lease is at risk. That also applies to
+/// a single endpoint, which can be a proxy.
+fn interval(ttl: Duration) -> Duration {
     let usual = ttl / RENEWALS_PER_TTL;
     let until_risk = ttl - ttl / RISK_PARTS;
-    if !can_fail_over || until_risk < FAILOVER_MIN {
+    if until_risk < FAILOVER_MIN {
         return usual;
     }
     until_risk.saturating_sub(FAILOVER_MAX).max(EARLY_INTERVAL_MIN).min(usual)
@@ -506,9 +506,9 @@ mod tests {
     #[test]
     fn from_a_ttl_of_four_seconds_a_failover_ends_before_the_lease_is_at_risk() {
         for ttl in (4000..20_000).step_by(100).map(Duration::from_millis) {
-            assert!(interval(ttl, true) + FAILOVER_MAX + ttl / RISK_PARTS <= ttl, "{ttl:?}");
+            assert!(interval(ttl) + FAILOVER_MAX + ttl / RISK_PARTS <= ttl, "{ttl:?}");
         }
-        assert_eq!(interval(Duration::from_millis(900), true), Duration::from_millis(300));
+        assert_eq!(interval(Duration::from_millis(900)), Duration::from_millis(300));
     }
 
     #[test]
@@ -519,7 +519,7 @@ mod tests {
         let renewed = Renewed { sent_at: now, remaining: ttl };
         for took in 0..30 {
             let took = second * took;
-            for pause in [first_pause(ttl, ttl - took, true), next_pause(&renewed, now.plus(took), true)] {
+            for pause in [first_pause(ttl, ttl - took), next_pause(&renewed, now.plus(took))] {
                 let whole = pause + took;
                 assert!(
                     pause.is_zero() || whole <= 10 * second && whole >= Duration::from_millis(8500),

@@ -3,6 +3,7 @@
 use tenure_agent::web_session::{Content, WebSessions};
 use tenure_client::{Options, Watch};
 use tenure_testkit::{TestCluster, simulate};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{RECOVERY_TIME_MAX, SECOND, next_event, put, version};
@@ -41,6 +42,24 @@ fn locks_are_kept_and_handed_over() {
             });
         }
     }
+}
+
+#[test]
+fn no_short_session_is_at_risk_while_the_leader_hangs() {
+    simulate(async || {
+        let cluster = start(&["p1"]).await;
+        let mut at_risk = JoinSet::new();
+        // Their renewals reach different members, at different times.
+        for host in ["a", "b", "c", "d", "e", "f"] {
+            let client = cluster.client_with(host, &["p1"], Options::default());
+            let session = client.session(host).ttl(4 * SECOND).open().await.unwrap();
+            at_risk.spawn(async move { session.at_risk().await });
+            sleep(SECOND / 4).await;
+        }
+        cluster.pause(cluster.leader().await);
+        sleep(10 * SECOND).await;
+        assert!(at_risk.try_join_next().is_none());
+    });
 }
 
 #[test]

@@ -63,6 +63,20 @@ fn a_cache_that_is_cut_off_stops_answering_before_a_write_returns() {
 }
 
 #[test]
+fn renewals_do_not_keep_a_cache_in_use_whose_watch_is_behind() {
+    simulate(async || {
+        let cluster = start().await;
+        let writer = cluster.patient_client("a");
+        put(&writer, "old").await;
+        let options = cluster.patient_client("far").cache(PREFIX).strict_with_ttl("reader", TTL / 4);
+        let cache = options.open().await.expect("a strict cache");
+        assert!(cluster.silence_stream("far", "Watch"));
+        put(&writer, "new").await;
+        assert_eq!(value(&cache).await, "new");
+    });
+}
+
+#[test]
 fn a_cache_stays_exact_when_its_lease_or_its_prefix_is_taken_away() {
     simulate(async || {
         let cluster = start().await;
