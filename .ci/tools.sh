@@ -29,6 +29,7 @@ stage_tools() {
 	need javac default-jdk-headless
 	need mvn maven
 	need mkfs.ext4 e2fsprogs
+	need mkfs.xfs xfsprogs
 	need ip iproute2
 	cargo --version && cargo fmt --version && cargo clippy --version && go version
 	cargo fetch --locked --quiet

@@ -19,25 +19,33 @@ jobs:
     timeout-minutes: 90
     container:
       # The gate installs Debian packages. Its tests mount file systems and create network namespaces.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
           persist-credentials: false
-      # Debian's Go and Node are too old.
+      # Debian's Go, Node, Python, JDK and Maven are too old.
       - uses: actions/setup-go@v5
         with:
           go-version-file: compat/tools/go.mod
           cache: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - name: Prepare the container
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-          apt-get update
-          apt-get install --yes python3-pip python3-venv
       - run: .ci/run

@@ -30,6 +30,8 @@ pub mod search;
 mod simulation;
 mod wait;
 
+use workspace_hack as _;
+
 pub use agent::TestAgent;
 pub use agent::http::{Events, Pending, Reply, Request};
 pub use cluster::admin::SMALL_QUOTA;

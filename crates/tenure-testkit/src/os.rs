@@ -18,7 +18,7 @@ use std::{ptr, slice};
 
 use libc::{c_int, c_uint, c_void};
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 /// 2030-01-01T00:00:00Z.
 const FIRST_DATE: Duration = Duration::from_secs(1_893_456_000);

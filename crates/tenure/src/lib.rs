@@ -31,6 +31,8 @@ mod view;
 use std::{env, process::ExitCode};
 
 use clap::Parser;
+#[cfg(feature = "test-build")]
+use workspace_hack as _;
 
 use crate::{
     cli::Cli,

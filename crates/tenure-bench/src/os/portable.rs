@@ -32,7 +32,7 @@ pub fn process_name(id: u32) -> Option<Vec<u8>> {
 fn read<T>(id: u32, extract: impl FnOnce(&Process) -> T) -> Option<T> {
     let id = Pid::from_u32(id);
     let fields = ProcessRefreshKind::nothing().without_tasks().with_cpu().with_memory().with_disk_usage();
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, fields);
     system.process(id).map(extract)
 }

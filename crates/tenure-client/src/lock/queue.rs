@@ -148,7 +148,7 @@ impl LockQueue {
         let Some(key) = &event.kv else { return };
         let is_put = event.r#type() == EventType::Put;
         if key.key == self.lock {
-            self.permits = permits(Some(key).filter(|_| is_put));
+            self.permits = permits(is_put.then_some(key));
             return;
         }
         let is_queued = is_put && is_in_queue(&self.lock, key);

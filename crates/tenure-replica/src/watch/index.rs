@@ -66,7 +66,7 @@ fn is_prefix(start: &[u8], end: &[u8]) -> bool {
 }
 
 /// The groups of one range. They differ in their options.
-type Groups = SmallVec<[GroupKey; 2]>;
+type Groups = SmallVec<GroupKey, 2>;
 type ByKey<T> = BTreeMap<Arc<[u8]>, T>;
 
 #[derive(Default)]
@@ -164,7 +164,7 @@ struct Ones {
 }
 
 /// Sorted by key.
-type Bucket = SmallVec<[(Arc<[u8]>, Groups); 1]>;
+type Bucket = SmallVec<(Arc<[u8]>, Groups), 1>;
 
 fn hash(key: &[u8]) -> u64 {
     let mut hasher = FxHasher::default();

@@ -150,7 +150,7 @@ impl Pressure {
     fn enter_window(&self, bytes: u64) -> Option<Admitted<'_>> {
         let window = self.window_bytes.load(Ordering::Relaxed);
         let add = |in_flight| (in_flight <= window).then_some(in_flight + bytes);
-        self.in_flight_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        self.in_flight_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Admitted { pressure: self, bytes })
     }
 }

@@ -21,7 +21,7 @@ pub(crate) fn limit_unsent(socket: &Socket, bytes: u32) -> io::Result<()> {
 }
 
 pub(crate) fn machine_memory() -> Option<u64> {
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     system.refresh_memory();
     Some(system.total_memory()).filter(|bytes| *bytes > 0)
 }
@@ -39,10 +39,12 @@ pub(crate) fn usage() -> Usage {
     // Reading the directory uses a descriptor itself, which is not counted.
     let descriptor_count = fs::read_dir("/dev/fd").ok().map(|all| all.count().saturating_sub(1));
     let id = Pid::from_u32(std::process::id());
-    let mut system = System::new();
+    let mut system = System::new().ok();
     let memory = ProcessRefreshKind::nothing().without_tasks().with_memory();
-    system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, memory);
-    let process = system.process(id);
+    let process = system.as_mut().and_then(|system| {
+        system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, memory);
+        system.process(id)
+    });
     Usage {
         descriptor_count,
         resident_bytes: process.map(|process| process.memory() as f64),

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use rand::Rng as _;
 use tenure_proto::peer as pb;
 use tenure_replica::Input;
 use tenure_state::ids::MemberId;
@@ -109,7 +108,7 @@ async fn keep_connected(roster: Rc<Roster>, target: Rc<Target>) {
                 }
             }
         }
-        let jitter = rand::rng().random_range(0.5..=1.0);
+        let jitter = rand::random_range(0.5..=1.0);
         tokio::select! {
             () = sleep(pause.mul_f64(jitter)) => {}
             () = target.moved.notified() => {}

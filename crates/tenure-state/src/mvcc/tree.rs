@@ -25,7 +25,7 @@ const FOREVER: Revision = Revision(i64::MAX);
 
 /// The versions of one key. Never empty, in ascending order, without gaps. Compactions delete only the oldest ones. Most keys have one
 /// version, which needs no allocation.
-pub(super) type Versions = SmallVec<[Arc<Record>; 1]>;
+pub(super) type Versions = SmallVec<Arc<Record>, 1>;
 
 pub(super) struct Key {
     pub name: Bytes,

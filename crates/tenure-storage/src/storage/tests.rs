@@ -1041,7 +1041,7 @@ fn child_that_appends() {
     let Some(root) = std::env::var_os("TENURE_TEST_APPEND_TO") else { return };
     let (recovered, running) = open(Path::new(&root));
     let mut last = recovered.entries.last().map_or(recovered.state.meta().applied, |entry| entry.index);
-    for batch in 1.. {
+    for batch in 1..u64::MAX {
         let count = batch % 7 + 1;
         running.append(batch, (last + 1..=last + count).map(entry).collect(), None);
         last += count;

@@ -360,7 +360,7 @@ impl Walk {
         if list.len() < 8 || !list.len().is_multiple_of(8) || (list.len() / 8 - 1) as u64 != u64_at(list, 0) {
             return Err("a list of free pages has a wrong length".to_owned());
         }
-        list.chunks_exact(8).skip(1).try_for_each(|number| self.take(u64_at(number, 0), 1))
+        list.as_chunks::<8>().0.iter().skip(1).try_for_each(|number| self.take(u64_at(number, 0), 1))
     }
 
     /// Records a reference to these pages. There must be only one.

@@ -55,7 +55,7 @@ pub(super) struct Faults<'a> {
 
 impl Faults<'_> {
     pub(super) fn choose(world: &World) -> Faults<'_> {
-        let kinds = ALL.choose_multiple(&mut rand::rng(), rand::random_range(2..=6)).copied().collect();
+        let kinds = ALL.sample(&mut rand::rng(), rand::random_range(2..=6)).copied().collect();
         Faults { world, kinds, active: BTreeMap::new() }
     }
 

@@ -127,7 +127,7 @@ impl<'a> Reader<'a> {
                     height = height.max(child.height + 1);
                     nodes.push(child.node);
                 }
-                let pairs = nodes.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone()));
+                let pairs = nodes.as_chunks().0.iter().map(|[key, value]| (key.clone(), value.clone()));
                 (
                     if is_map { Content::Map(pairs.collect()) } else { Content::List(nodes.into()) },
                     anchor,

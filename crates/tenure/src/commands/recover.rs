@@ -84,7 +84,7 @@ impl Proof {
     fn create(dir: &Path) -> Result<Proof> {
         let path = dir.join(FILE);
         let secret: [u8; 32] = rand::random();
-        let digits: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+        let digits = data_encoding::HEXLOWER.encode(&secret);
         let created = || {
             // A crash may have left one.
             match fs::remove_file(&path) {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use clap::Args;
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 use tenure_client::Login;
 
@@ -73,7 +74,8 @@ impl LoginOptions {
     /// The user of [`LoginOptions::login`]. For a token that names none, it is a hash of the token.
     pub fn user_name(&self) -> Option<String> {
         if let Some(token) = self.token() {
-            return claimed_user(&token).or_else(|| Some(format!("SHA256={:x}", Sha256::digest(&token))));
+            return claimed_user(&token)
+                .or_else(|| Some(format!("SHA256={}", HEXLOWER.encode(&Sha256::digest(&token)))));
         }
         let user = given(self.user.as_ref(), Some("USER"))?;
         Some(if self.separate_password(&user).is_some() { user } else { split(&user).0.to_owned() })

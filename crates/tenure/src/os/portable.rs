@@ -43,7 +43,7 @@ pub fn process(id: i32) -> Option<Process> {
 }
 
 pub fn processes() -> Vec<Process> {
-    let mut system = System::new();
+    let Ok(mut system) = System::new() else { return Vec::new() };
     let foreground = foreground();
     system.refresh_processes_specifics(ProcessesToUpdate::All, false, basics());
     system.processes().values().map(|found| describe(found, foreground)).collect()
@@ -54,7 +54,7 @@ fn basics() -> ProcessRefreshKind {
 }
 
 fn read<T>(id: u32, what: ProcessRefreshKind, take: impl FnOnce(&sysinfo::Process) -> T) -> Option<T> {
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     let id = sysinfo::Pid::from_u32(id);
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[id]), false, what);
     system.process(id).map(take)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::HEXLOWER;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -46,7 +47,7 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
         let (instance, _) = agent.local.instance(id).ok_or_else(|| unknown_service(id))?;
         let service = view.service(&instance);
         // It covers only what the caller may see.
-        let hash = format!("{:.16x}", Sha256::digest(encode(&service)));
+        let hash = HEXLOWER.encode(&Sha256::digest(encode(&service))[..8]);
         if call.query.text("hash") != Some(&hash) || read.until(agent, changes.changed()).await?.is_none() {
             let response = json(&Hashed { service, content_hash: &hash });
             return Ok(response.with("x-consul-contenthash", header_text(&hash)));

@@ -46,7 +46,7 @@ pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
     let ids: Vec<_> = terms.node_checks.iter().chain(service_checks).cloned().collect();
     let watched = if let Some(node) = agent.nodes.find(&terms.node) {
         // Only the agent of the node runs its checks, so each check depends on it.
-        terms.node_lease = Some(node.lease).filter(|_| !ids.is_empty());
+        terms.node_lease = (!ids.is_empty()).then_some(node.lease);
         let ids: Vec<_> = ids.into_iter().filter(|id| id != AGENT_CHECK).collect();
         for id in &ids {
             require_healthy(id, status(agent, &node, id).await.map_err(retryable)?)?;

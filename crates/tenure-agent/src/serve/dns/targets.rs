@@ -87,7 +87,7 @@ impl Targets {
 
 /// In random order.
 pub(super) fn sample<T>(all: &[T], count_max: usize) -> impl Iterator<Item = &T> {
-    all.choose_multiple(&mut rand::rng(), count_max)
+    all.sample(&mut rand::rng(), count_max)
 }
 
 impl Host {

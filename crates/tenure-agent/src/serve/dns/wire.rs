@@ -104,7 +104,8 @@ impl Request {
     /// Keeps what it has read before an error, because FORMERR without EDNS means that the server lacks EDNS (RFC 6891, section 7).
     fn read_sections(&mut self, decoder: &mut BinDecoder<'_>, counts: HeaderCounts) -> Option<()> {
         for _ in 0..counts.queries {
-            self.query = Some(Query::read(decoder).ok()?).filter(|_| counts.queries == 1);
+            let query = Query::read(decoder).ok()?;
+            self.query = (counts.queries == 1).then_some(query);
         }
         let first_additional = usize::from(counts.answers) + usize::from(counts.authorities);
         for place in 0..first_additional + usize::from(counts.additionals) {

@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::ffi::OsStrExt};
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use crate::{
@@ -33,7 +34,7 @@ impl Identity {
             return Err(format!("{} contains no UUID; delete it to get a new one", path.display()));
         }
         let path = fs::canonicalize(&path).unwrap_or(path);
-        let directory = format!("{:.16x}", Sha256::digest(path.as_os_str().as_bytes()));
+        let directory = HEXLOWER.encode(&Sha256::digest(path.as_os_str().as_bytes())[..8]);
         Ok(Identity { id, directory, had_no_id: dir.read(UPGRADED_FILE)?.is_some() })
     }
 

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 use tenure_client::{Client, Tls};
 
@@ -85,7 +86,7 @@ pub(in crate::serve) fn instance_key(id: &str, node: &str) -> String {
     if check_name(id).and(check_name(&stored_id(id, node))).is_ok() {
         return id.to_owned();
     }
-    let hash = format!("~{:.16x}", Sha256::digest(id));
+    let hash = format!("~{}", HEXLOWER.encode(&Sha256::digest(id)[..8]));
     let room = NAME_BYTES_MAX.saturating_sub(stored_id(&hash, node).len());
     let mut readable = id.replace(|one: char| one == '/' || one.is_whitespace() || one.is_control(), "-");
     readable.truncate((0..=room).rfind(|end| readable.is_char_boundary(*end)).unwrap_or(0));

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
@@ -94,9 +95,13 @@ fn since_1970() -> Duration {
 
 /// IDs can be longer than names of files, and file systems can ignore case.
 fn file(key: &str) -> String {
-    if key == NODE { NODE_FILE.to_owned() } else { format!("instances/{:.32x}.json", Sha256::digest(key)) }
+    if key == NODE {
+        NODE_FILE.to_owned()
+    } else {
+        format!("instances/{}.json", HEXLOWER.encode(&Sha256::digest(key)[..16]))
+    }
 }
 
 fn reports_file(key: &str) -> String {
-    format!("reports/{:.32x}.json", Sha256::digest(key))
+    format!("reports/{}.json", HEXLOWER.encode(&Sha256::digest(key)[..16]))
 }

@@ -130,7 +130,7 @@ impl Nodes {
     /// Adds renewals if the usual three in each TTL are too rare.
     pub(super) async fn guard_name(&self, grant: &AnyGrant) -> Infallible {
         if grant.ttl() <= 3 * RENEW_EVERY {
-            return pending().await;
+            pending::<()>().await;
         }
         let renew = async || match grant.details() {
             Some(_) => {

@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use data_encoding::HEXLOWER;
 use serde::{Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 use tokio::{sync::Mutex, task::spawn_blocking};
@@ -26,7 +27,7 @@ pub(super) const SERVERS: &str = "servers";
 
 /// Names of sets can be longer than names of files, and file systems can ignore case.
 pub(super) fn set_file(name: &str) -> String {
-    format!("set-{:.32x}", Sha256::digest(name))
+    format!("set-{}", HEXLOWER.encode(&Sha256::digest(name)[..16]))
 }
 
 /// A job keeps the mutex until it ends, even if its caller is cancelled.
@@ -110,7 +111,7 @@ fn encode(mut file: impl Write, records: impl Iterator<Item: Serialize>) -> io::
         hash.update(&line);
         file.write_all(&line)?;
     }
-    writeln!(file, "{CHECKSUM}{:x}", hash.finalize())?;
+    writeln!(file, "{CHECKSUM}{}", HEXLOWER.encode(&hash.finalize()))?;
     file.flush()
 }
 
@@ -129,7 +130,7 @@ fn decode<R: DeserializeOwned, T>(
         line.clear();
         file.read_line(&mut line)?;
         if let Some(checksum) = line.strip_prefix(CHECKSUM) {
-            let is_intact = checksum == format!("{:x}\n", hash.finalize());
+            let is_intact = checksum == format!("{}\n", HEXLOWER.encode(&hash.finalize()));
             return is_intact.then_some(records).ok_or_else(|| io::Error::other("its checksum is wrong"));
         }
         hash.update(&line);

@@ -1,7 +1,5 @@
 //! Tests of the check before `--force-new-cluster` removes the other members: are they still running?
 
-use std::io::Write as _;
-
 use crate::peer::join::check_others_stopped;
 
 use super::*;

@@ -36,7 +36,7 @@ impl Rate {
         let take = |full_at: u64| {
             Some(full_at.max(now_ns) + self.interval_ns).filter(|next| *next <= now_ns + SECOND_NS)
         };
-        bucket.0.fetch_update(Relaxed, Relaxed, take).is_ok()
+        bucket.0.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     fn now_ns(&self) -> u64 {

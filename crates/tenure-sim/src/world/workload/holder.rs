@@ -209,7 +209,7 @@ impl Holder {
         }
         if gone {
             self.lease = None;
-            self.over = Some((id, nth)).filter(|_| !shared);
+            self.over = (!shared).then_some((id, nth));
         }
         let pause =
             if self.lease.is_none() { cx.world.rng.wait(300 * MS) } else { cx.world.rng.wait(3 * MS) };

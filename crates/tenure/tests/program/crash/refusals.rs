@@ -112,7 +112,7 @@ fn damage_is_refused_with_file_and_place() {
     };
     let place = |file: &str| format!("{file} is damaged at offset ");
     damage(FIRST, &|bytes| bytes.truncate(500_000), &[&place(FIRST), "tenure check"]);
-    damage(MIDDLE, &|bytes| bytes.truncate(0), &[&place(MIDDLE), "not the header"]);
+    damage(MIDDLE, &|bytes| bytes.clear(), &[&place(MIDDLE), "not the header"]);
     damage(MIDDLE, &|bytes| bytes[300_000] ^= 1, &[&place(MIDDLE), "checksum does not match"]);
     damage("identity", &|bytes| bytes[40] ^= 1, &["identity is damaged", "its checksum does not match"]);
     let lose = |file: &str, texts: &[&str]| {

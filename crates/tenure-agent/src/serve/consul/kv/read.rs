@@ -157,7 +157,7 @@ impl Query<'_> {
             let found = self.gather().await?;
             let is_known = |entry: &Entry| entry.modify_index == seen;
             if !has_changed || self.selection.is_list() || !found.entries.first().is_some_and(is_known) {
-                return Ok((found, Some(seen).filter(|_| !has_changed)));
+                return Ok((found, (!has_changed).then_some(seen)));
             }
             known = found.revision;
         }

@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -155,7 +156,8 @@ fn move_copy(state: &Path, endpoint: &str) {
     let old = fs::read_to_string(&file).expect("a file");
     let [format, record, _checksum] = old.lines().collect::<Vec<_>>()[..] else { panic!("{old}") };
     let record = record.replace("http://127.0.0.1:2379", endpoint) + "\n";
-    fs::write(file, format!("{format}\n{record}sha256 {:x}\n", Sha256::digest(&record))).expect("a file");
+    fs::write(file, format!("{format}\n{record}sha256 {}\n", HEXLOWER.encode(&Sha256::digest(&record))))
+        .expect("a file");
 }
 
 fn folder() -> PathBuf {

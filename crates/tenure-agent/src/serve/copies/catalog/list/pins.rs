@@ -56,7 +56,7 @@ impl List {
     /// Whether the cluster lists the instance with passing checks.
     pub(in crate::serve) fn reads_healthy(&self, name: &OwnInstance) -> bool {
         let listed = match self.pins.get(name).and_then(|pin| pin.hidden.as_ref()) {
-            Some(hidden) => Some(&hidden.instance).filter(|_| !hidden.is_removed),
+            Some(hidden) => (!hidden.is_removed).then_some(&hidden.instance),
             None => self.instance(&name.service, &name.id).map(|one| &one.instance),
         };
         listed.is_some_and(|one| one.record.health == Health::Healthy)
