@@ -30,11 +30,11 @@ stage_fmt() { cargo fmt --all --check; }
 stage_lint() {
 	local python
 	git ls-files -z '*.sh' '.ci/*' deploy/debian/{postinst,prerm,postrm} | xargs -0 shellcheck --severity warning
-	git ls-files -z '*.py' | xargs -0 pyflakes3
 	python="$(scripts/install.sh pip compat/programs/requirements.txt)"
 	(cd compat/programs && "$python/mypy")
 	"$python/mypy" --strict --cache-dir=/dev/null scripts/sizing.py
 	python="$(scripts/install.sh pip clients/python/requirements.txt)"
+	git ls-files -z '*.py' | xargs -0 "$python/ruff" check --quiet --no-cache --isolated --target-version py315 --select F
 	"$python/ruff" check --quiet --no-cache compat/programs
 	"$python/ruff" format --quiet --no-cache --diff compat/programs
 	git ls-files -z '*.go' | xargs -0 gofmt -l | awk '{ print $0 ": error: run gofmt" } END { exit NR > 0 }'
@@ -44,7 +44,6 @@ stage_lint() {
 
 fetch_lint() {
 	need shellcheck shellcheck
-	need pyflakes3 pyflakes3
 	scripts/install.sh pip compat/programs/requirements.txt
 	need_node
 	scripts/console.sh install

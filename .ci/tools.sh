@@ -20,18 +20,20 @@ install_packages() {
 stage_tools() {
 	need cc gcc libc6-dev # LMDB is C
 	need git git
-	need go golang-go
-	need python3 python3-venv
 	/usr/bin/python3 -c 'import yaml' 2>/dev/null || install_packages python3-yaml
 	need strace strace
 	need curl curl
 	need jq jq
-	need javac default-jdk-headless
-	need mvn maven
 	need mkfs.ext4 e2fsprogs
 	need mkfs.xfs xfsprogs
 	need ip iproute2
-	cargo --version && cargo fmt --version && cargo clippy --version && go version
+	# Debian's versions of these are too old. CONTRIBUTING.md names the right ones.
+	cargo --version
+	cargo fmt --version
+	cargo clippy --version
+	go version
+	python3 --version
+	mvn --version
 	cargo fetch --locked --quiet
 }
 

@@ -39,7 +39,7 @@ fail() { echo "error: $*" >&2 && exit 2; }
 check_tools() {
 	local tool missing=()
 	for tool in cargo:Rust rustc:Rust cc:gcc strip:binutils dpkg-deb:dpkg dpkg-shlibdeps:dpkg-dev dpkg-gencontrol:dpkg-dev \
-		python3:python3-venv mvn:maven javac:default-jdk-headless tar:tar gzip:gzip sha256sum:coreutils; do
+		'python3:Python 3.15' 'mvn:Maven 3.10' 'javac:JDK 25' tar:tar gzip:gzip sha256sum:coreutils; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool%:*} is missing. Install ${tool#*:}.")
 	done
 	if command -v python3 >/dev/null && ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then

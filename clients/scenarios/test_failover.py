@@ -119,6 +119,20 @@ def test_a_proxy_that_keeps_using_a_silent_member(survive, balancers):
 
 
 @failover
+@pytest.mark.parametrize("balancer", [nginx, haproxy])
+def test_short_locks_are_kept_behind_a_proxy_while_the_leader_hangs(servers, start, languages, balancer):
+    address = balancer(servers.processes, servers.addresses)
+    holders = [start(language, endpoints=[address]) for language in languages * 3]
+    for number, driver in enumerate(holders):
+        driver.open(4000)
+        driver.call("lock", name=f"short-{number}")
+    with servers.failure("hangs", servers.pick("leader")):
+        servers.outlast(8000)
+        for number, driver in enumerate(holders):
+            assert driver.call("held", name=f"short-{number}")["held"], driver
+
+
+@failover
 def test_a_command_writes_a_key_with_a_ttl_through_such_a_proxy(servers):
     address = nginx(servers.processes, servers.addresses)
     with servers.failure("hangs", servers.pick("follower")):

@@ -1,5 +1,7 @@
 """Locks and elections while nothing fails."""
 
+import json
+
 import pytest
 
 from waiting import wait_for
@@ -41,6 +43,8 @@ def test_waiters_that_share_a_session_keep_their_places(servers, start, language
     servers.wait_for_queue(name, [])
     children = [int(claim["lease"]) for claim in claims[::2]]
     wait_for("the end of the children", lambda: not servers.live(children))
+    turns = json.loads(servers.tenure("lock", "history", name, "--output=json"))
+    assert len(turns) == 4 and all(turn.get("holder") for turn in turns), turns
 
 
 def test_readers_share_a_lock_and_do_not_overtake_a_writer(servers, start, languages, name):

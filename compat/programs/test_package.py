@@ -151,7 +151,7 @@ def test_missing_tools_are_named_before_the_build(tmp_path):
     result = script("release.sh", "--out", tmp_path / "out", PATH=str(tmp_path))
     assert result.returncode == 2 and not (tmp_path / "out").exists()
     assert "cargo is missing" in result.stderr and "dpkg-shlibdeps is missing. Install dpkg-dev." in result.stderr
-    assert "mvn is missing. Install maven." in result.stderr
+    assert "mvn is missing. Install Maven 3.10." in result.stderr
     assert "gzip" not in result.stderr
 
 

@@ -39,6 +39,9 @@ mod health;
 /// Maximum time that a scrape of the metrics waits for the replica.
 const SCRAPE_WAIT: Duration = Duration::from_secs(1);
 
+/// Maximum size of the headers of an HTTP/1.1 request, and of the buffer for its body.
+pub(crate) const HTTP1_BUFFER_BYTES: usize = 64 << 10;
+
 /// The state for HTTP requests. All connections share it.
 pub(crate) struct Http {
     /// `/metrics` reports when the certificates of these listeners expire.
@@ -283,7 +286,13 @@ impl Http {
         let cors = self.cors_headers(&request);
         // With HTTP/1.1, hyper adds it.
         let lacks_date = request.version() == Version::HTTP_2;
+        let header_bytes: usize =
+            request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let mut response = match self.refused(&request) {
+            // hyper applies its limit only to incomplete headers, and a single read can exceed it.
+            _ if header_bytes > HTTP1_BUFFER_BYTES => {
+                plain(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, TEXT, "")
+            }
             Some(refused) => refused,
             // Browsers ask this before a request, and HAProxy uses it as its default health check.
             None if request.method() == Method::OPTIONS => plain(StatusCode::OK, TEXT, ""),

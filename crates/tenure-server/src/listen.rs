@@ -34,7 +34,7 @@ mod worker;
 use accept::Acceptor;
 use bind::Listener;
 pub use bind::PortInUse;
-use guard::{HTTP1_BUFFER_BYTES, Waits};
+use guard::Waits;
 use worker::Worker;
 
 /// hyper's default of 400 KiB per stream would let slow clients use too much memory.
@@ -257,7 +257,7 @@ pub(crate) fn settings(config: &Config) -> Builder<TokioExecutor> {
     http.http1()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_WAIT)
-        .max_buf_size(HTTP1_BUFFER_BYTES)
+        .max_buf_size(crate::http::HTTP1_BUFFER_BYTES)
         .writev(true);
     let keepalive = Some(config.keepalive_interval).filter(|interval| !interval.is_zero());
     http.http2()

@@ -187,7 +187,8 @@ async fn serve_connection(
         })
     });
     let mut options = http1::Builder::new();
-    options.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX).max_buf_size(HEADER_BYTES_MAX);
+    options.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
+    options.max_buf_size(HEADER_BYTES_MAX).max_header_size(HEADER_BYTES_MAX);
     // Some of Consul's clients look headers up by their exact names.
     options.title_case_headers(true).keep_alive(is_admitted);
     let mut connection = options.serve_connection(TokioIo::new(stream), service);

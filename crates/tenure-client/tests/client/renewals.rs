@@ -48,7 +48,8 @@ async fn a_lease_is_kept_beyond_its_ttl_until_the_server_says_that_it_is_gone() 
     let grant = client.grant(TTL).await.expect("granted");
     let alive = client.keep_alive(&grant);
     let started = Instant::now();
-    renewed(&alive, 5).await;
+    // With this TTL, renewals are up to 200 ms apart, which leaves time for a failover.
+    renewed(&alive, 19).await;
     assert!(started.elapsed() > TTL, "the client renews too often");
 
     member.script().renewal_ttl_s = Some(0);

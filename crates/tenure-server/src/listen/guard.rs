@@ -22,6 +22,7 @@ use super::authority::Requests;
 use super::frame::{CONTINUATION, DATA, END_STREAM, HEAD_BYTES, HEADERS, Head, PREFACE};
 use crate::calls::response_memory::{Reading, Unread};
 use crate::client_memory::{Account, Charge, Use};
+use crate::http::HTTP1_BUFFER_BYTES;
 
 /// Maximum number of frames without content (such as PINGs) that a client can send at once. etcd's Go client measures the bandwidth with a
 /// PING per round trip while it receives much data. [`WRITTEN_PER_FRAME_BYTES`] allows for these.
@@ -37,8 +38,6 @@ const WRITTEN_PER_FRAME_BYTES: usize = 32;
 /// still reads the response.
 const HUNG_UP_WAIT: Duration = Duration::from_secs(2);
 
-/// Maximum size of the headers of an HTTP/1.1 request, and of the buffer for its body.
-pub(super) const HTTP1_BUFFER_BYTES: usize = 64 << 10;
 /// The charge for a connection covers headers up to this size.
 const HEADER_BYTES_FREE: usize = 2 << 10;
 /// The HTTP library copies larger headers into buffers that double in size.

@@ -307,7 +307,7 @@ class Locks:
 
     async def _child(self, session: Lease) -> Lease | None:
         """A session from before `auth enable` belongs to no user, so it gets no children."""
-        new = wire.NewLease(holder=session.holder, forget=True, reserved=session.is_reserved)
+        new = wire.NewLease(holder=session.holder, reserved=session.is_reserved)
         try:
             return await self._leases.hold(GrantSpec(new, session, is_watched=True))
         except PermissionDenied:

@@ -297,7 +297,8 @@ fn headers(given: BTreeMap<String, Vec<String>>) -> hyper::http::Result<HeaderMa
     let mut headers = HeaderMap::new();
     for (name, values) in given {
         for value in values {
-            headers.try_append(HeaderName::try_from(&name)?, HeaderValue::try_from(value)?)?;
+            // As a string, the value would have to be ASCII.
+            headers.try_append(HeaderName::try_from(&name)?, HeaderValue::from_bytes(value.as_bytes())?)?;
         }
     }
     Ok(headers)

@@ -126,7 +126,7 @@ mod tests {
         let headers = names.into_iter().map(|name| (name, HeaderValue::from_static("a"))).collect();
         let request = HttpRequest { method: Method::POST, headers, body: "b".into(), redirects: None };
         let first = Hop { server, path: "/a/b?c=/d".to_owned(), request };
-        first.follow(status.try_into().unwrap(), &location.parse().unwrap(), "shop.test")
+        first.follow(status.try_into().unwrap(), &location.as_bytes().try_into().unwrap(), "shop.test")
     }
 
     #[test]

@@ -36,13 +36,13 @@ fn an_http_check_sends_its_headers_and_stores_no_bodies() {
     let server = Server::start();
     let agent = Agent::start(&server, &[]);
     let (address, heads) = serve("HTTP/1.1 302 Found\r\nLocation: /other\r\nContent-Length: 6\r\n\r\nsecret");
-    let headers = json!({"Host": ["shop.example"], "X-Probe": ["1"]});
+    let headers = json!({"Host": ["shop.example"], "X-Probe": ["Zürich"]});
     let check = json!({"HTTP": format!("http://{address}/health"), "Method": "POST", "Header": headers, "Interval": "100ms",
         "DisableRedirects": true});
     register(&agent, json!({"Name": "web", "Check": check}));
     for _ in 0..2 {
         let head = heads.recv_timeout(WAIT_TIMEOUT).expect("a check");
-        assert!(head.starts_with("POST /health ") && head.contains("x-probe: 1"), "{head}");
+        assert!(head.starts_with("POST /health ") && head.contains("x-probe: Zürich"), "{head}");
         assert!(head.contains("host: shop.example") && !head.contains(&address), "{head}");
     }
     wait_for("the check has failed", || {

@@ -154,7 +154,7 @@ final class LocalQueues {
             NewLease parent = session.grantSpec.request;
             CompletableFuture<HeldLease> found = spare != null && spare.hold.isHeld() ? completedFuture(own.get(0).spareChildren.pop())
                     : core.grants.grant(GrantSpec.of(NewLease.newBuilder()
-                            .setParent(session.id).setHolder(parent.getHolder()).setReserved(parent.getReserved()).setForget(true)));
+                            .setParent(session.id).setHolder(parent.getHolder()).setReserved(parent.getReserved())));
             return found.thenApply(lease -> child = lease);
         }
 
