@@ -40,7 +40,7 @@ thread_local! {
 /// What a runtime waits for when it has nothing to do.
 #[derive(Clone, Copy)]
 pub(crate) struct Idle {
-    /// It becomes readable when a socket is ready, or when a task is woken from outside.
+    /// It becomes readable when a socket is ready.
     pub(crate) epoll: RawFd,
     /// The time of its next timer.
     pub(crate) until: Duration,

@@ -62,7 +62,9 @@ fn next_to_run() -> Vec<Weak<Process>> {
     });
     let has_events = os::readable(running.iter().map(|process| process.idle.get().epoll));
     let due_at = |(process, has_events): (&Rc<Process>, bool)| {
-        if has_events { os::now() } else { process.idle.get().until.max(os::now()) }
+        // A task that another process has woken causes no event.
+        let has_tasks = process.runtime().metrics().global_queue_depth() > 0;
+        if has_events || has_tasks { os::now() } else { process.idle.get().until.max(os::now()) }
     };
     let times: Vec<_> = running.iter().zip(has_events).map(due_at).collect();
     let first = *times.iter().min().expect("the test's process runs");

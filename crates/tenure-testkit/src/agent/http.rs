@@ -47,7 +47,7 @@ impl Request {
     }
 
     pub fn header(self, name: &str, value: &str) -> Request {
-        Request { head: self.head.header(name, value), ..self }
+        Request { head: self.head.header(name, value.as_bytes()), ..self }
     }
 
     pub fn body(self, body: impl Into<Vec<u8>>) -> Request {
