@@ -113,18 +113,32 @@ impl Client {
         let is_silent = || link.channel.idle() >= REDIAL_HEDGE_DELAY_MIN / 2;
         loop {
             activity.silence(REDIAL_HEDGE_DELAY_MIN).await;
+            if !is_silent() {
+                continue;
+            }
             // Boxed, because most calls do not need these large futures.
-            if is_silent()
-                && let Some(new) = Box::pin(self.spare(link.connection.index, Some(link))).await
-                && !Arc::ptr_eq(&new.connection, &link.connection)
-            {
-                match Box::pin(time::timeout(self.shared.options.dial_timeout, new.ping())).await {
-                    Ok(Ok(_)) if is_silent() => return self.prefer(&new),
-                    Ok(Ok(_)) => {}
-                    _ => new.connection.give_up(),
+            tokio::select! {
+                biased;
+                // On a slow link, the response comes late, but before that of a new connection.
+                Ok(_) = Box::pin(link.ping()) => {}
+                new = Box::pin(self.replacement(link)) => if let Some(new) = new && is_silent() {
+                    return self.prefer(&new);
                 }
             }
         }
+    }
+
+    /// Another connection to the same endpoint that works, if this one does not answer a ping.
+    async fn replacement(&self, link: &Link) -> Option<Link> {
+        let new = self.spare(link.connection.index, Some(link)).await?;
+        if Arc::ptr_eq(&new.connection, &link.connection) {
+            return None;
+        }
+        let works = matches!(time::timeout(self.shared.options.dial_timeout, new.ping()).await, Ok(Ok(_)));
+        if !works {
+            new.connection.give_up();
+        }
+        works.then_some(new)
     }
 
     pub(crate) fn probe(&self, link: &Link) -> Probe {

@@ -5,10 +5,10 @@
 //!
 //! A renewal says how long the server may delay it, so that it shares an fsync with others. Its retries and copies allow no delay.
 
-use std::{fmt::Debug, time::Duration};
+use std::{fmt::Debug, future, time::Duration};
 
 use tenure_proto::etcdserverpb::ResponseHeader;
-use tokio::{sync::mpsc, time};
+use tokio::{sync::mpsc, task::JoinSet, time};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
@@ -32,6 +32,7 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
 
 /// If nobody has answered this long after the hedge delay, the endpoints may be proxies that have sent all attempts to a failed member.
 const PAIR_DELAY: Duration = Duration::from_secs(1);
+const PAIR_DELAY_MIN: Duration = Duration::from_millis(300);
 
 /// The server delays a renewal for at most this long. That does not show that a member or the network is slow.
 const SERVER_DELAY_MAX: Duration = Duration::from_millis(200);
@@ -130,7 +131,11 @@ impl<R: Renewal> RenewalStream<R> {
     ) -> Result<(Moment, R::Answer), ClientError> {
         let mut renewal = if self.has_failed { renewal.without_delay() } else { renewal };
         let server_delay = self.server_delay_max(&renewal);
-        let hedge_delay = self.client.hedge_delay(hedge_delay(timeout.min(self.needed_within), server_delay));
+        let hedge_delay = hedge_delay(timeout.min(self.needed_within), server_delay);
+        // With a single endpoint, the pairs take the place of the copies for the other members.
+        let is_single = self.client.endpoints().count() == 1;
+        let pair_delay = if is_single { hedge_delay.max(PAIR_DELAY_MIN) } else { hedge_delay + PAIR_DELAY };
+        let hedge_delay = self.client.hedge_delay(hedge_delay);
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
         let mut open = self.open.take().filter(|open| !self.client.has_better_login(&open.link));
         let first = open.as_ref().map(|open| open.link.clone()).or_else(|| self.client.current());
@@ -162,14 +167,11 @@ impl<R: Renewal> RenewalStream<R> {
                 pause = (pause * 2).min(hedge_delay);
             }
         };
-        // With a single endpoint, the pair takes the place of the copies for the other members.
-        let pair_delay =
-            if self.client.endpoints().count() > 1 { hedge_delay + PAIR_DELAY } else { hedge_delay };
         let answered = tokio::select! {
             biased;
             answered = own => answered,
             answered = self.client.ask_others(first.as_ref(), hedge_delay, copy.clone()) => Ok(answered),
-            Some(answered) = ask_twice(&self.client, pair_delay, copy) => Ok(answered),
+            answered = ask_in_pairs(&self.client, pair_delay, copy) => Ok(answered),
             () = time::sleep(timeout) => Err(last_error.unwrap_or_else(|| timed_out(&self.client, asked.as_ref(), timeout))),
         };
         unanswered.settle();
@@ -238,20 +240,33 @@ async fn ask_first<R: Renewal>(
     ask_with_login(client, link, renewal).await
 }
 
-/// Sends a pair of copies on the current connection after a delay; see `hedge`.
-async fn ask_twice<T, F: Future<Output = Option<T>>>(
-    client: &Client,
-    delay: Duration,
-    ask: impl Fn(Link) -> F,
-) -> Option<T> {
-    time::sleep(delay).await;
+/// Sends pairs of copies on the current connection, after pauses that grow; see `hedge`. Returns the first answer.
+async fn ask_in_pairs<T, F>(client: &Client, mut pause: Duration, ask: impl Fn(Link) -> F) -> T
+where
+    T: Send + 'static,
+    F: Future<Output = Option<T>> + Send + 'static,
+{
+    time::sleep(pause).await;
     let _permit = client.shared.hedged.acquire().await;
-    let link = client.current()?;
-    tokio::select! {
-        biased;
-        Some(answer) = Box::pin(ask(link.clone())) => Some(answer),
-        Some(answer) = Box::pin(ask(link)) => Some(answer),
-        else => None,
+    let mut copies = JoinSet::new();
+    loop {
+        if let Some(link) = client.current() {
+            copies.spawn(ask(link.clone()));
+            copies.spawn(ask(link));
+        }
+        pause += pause / 2;
+        let answer = async {
+            loop {
+                match copies.join_next().await {
+                    Some(Ok(Some(answer))) => return answer,
+                    Some(_) => {}
+                    None => future::pending().await,
+                }
+            }
+        };
+        if let Ok(answer) = time::timeout(pause, answer).await {
+            return answer;
+        }
     }
 }
 

@@ -108,6 +108,8 @@ fn a_restarted_member_gets_the_date_from_another_one_unless_that_hangs() {
         let cluster = TestCluster::start(3).await;
         let members = cluster.members();
         let client = cluster.client_with("a", members, Options::default());
+        // In its first second, a follower counts as catching up, and records no dates.
+        sleep(2 * SECOND).await;
         put(&client, Put::new("k", "")).await;
         client.delete(Delete::key("k")).await.expect("a deletion");
         for member in &members[..2] {
