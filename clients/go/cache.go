@@ -30,6 +30,17 @@ func (k keyValues) apply(event *clientv3.Event) {
 	}
 }
 
+// isSmall says whether even a slow link carries all keys within a second.
+func (k keyValues) isSmall() bool {
+	size := 0
+	for key, kv := range k {
+		if size += len(key) + len(kv.Value); size > bytesPerSecondMin {
+			return false
+		}
+	}
+	return true
+}
+
 // withPrefix leaves out the keys that are being filled. The result is not sorted.
 func (k keyValues) withPrefix(prefix string) (list []*mvccpb.KeyValue) {
 	for key, kv := range k {

@@ -68,7 +68,7 @@ func TestAStrictCacheIsNeverBehind(t *testing.T) {
 
 	ok(t, client.DisallowCaches(ctx, "f/"))
 	c.until("the lease is lost", func() bool { return !isFromMemory(cache, "f/k") })
-	must(writer.Etcd().Put(ctx, "f/other", ""))(t)
+	must(writer.Put(ctx, "f/other", ""))(t)
 	equal(t, len(must(cache.List(ctx, "f/"))(t)), 2)
 	c.run("cache", "allow", "f/")
 	check()

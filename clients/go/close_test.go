@@ -118,7 +118,7 @@ func TestCloseNeverWaitsForItsCaller(t *testing.T) {
 	broken := c.leader(other, "f", time.Hour)
 	defer close(broken.steps)
 	broken.OnLost(func(*tenure.LostError) { closed <- other.Close() })
-	must(admin.Etcd().Delete(ctx, "f/", clientv3.WithPrefix()))(t)
+	must(admin.Delete(ctx, "f/", clientv3.WithPrefix()))(t)
 	ok(t, receive(t, closed))
 }
 

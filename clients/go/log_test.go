@@ -21,6 +21,6 @@ func TestALossIsLoggedWithoutAnySetUp(t *testing.T) {
 	log.SetOutput(standard)
 
 	must(must(client.NewSession(ctx, tenure.WithTTL(time.Hour)))(t).Lock(ctx, "a"))(t)
-	must(client.Etcd().Delete(ctx, "a/", clientv3.WithPrefix()))(t)
+	must(client.Delete(ctx, "a/", clientv3.WithPrefix()))(t)
 	c.until("the warning", func() bool { return len(standard) > 0 && strings.Contains(<-standard, "WARN tenure: a lock is lost") })
 }

@@ -1,4 +1,4 @@
-// Transactions that are applied at most once, at a member that answers. A lock or a lease can guard them.
+// Writes that are applied at most once, at a member that answers. A lock or a lease can guard a transaction.
 
 package tenure
 
@@ -21,6 +21,20 @@ func Active(id LeaseID, left time.Duration) clientv3.Cmp {
 // most once. The error is [ErrUnknownOutcome] only if no member answers in time, or on etcd, which cannot recognize a repeat.
 func (c *Client) Txn(ctx context.Context) clientv3.Txn {
 	return &transaction{commit: func(t *transaction) (*clientv3.TxnResponse, error) { return c.commit(ctx, t) }}
+}
+
+// Put is like Put of etcd's client. Like [Client.Txn], it survives the loss of a member, and is applied at most once.
+func (c *Client) Put(ctx context.Context, key, value string, options ...clientv3.OpOption) (*clientv3.PutResponse, error) {
+	return write(ctx, c, func(ctx context.Context, m *member) (*clientv3.PutResponse, error) {
+		return m.etcd.Put(ctx, key, value, options...)
+	})
+}
+
+// Delete is like Delete of etcd's client. Like [Client.Txn], it survives the loss of a member, and is applied at most once.
+func (c *Client) Delete(ctx context.Context, key string, options ...clientv3.OpOption) (*clientv3.DeleteResponse, error) {
+	return write(ctx, c, func(ctx context.Context, m *member) (*clientv3.DeleteResponse, error) {
+		return m.etcd.Delete(ctx, key, options...)
+	})
 }
 
 // guarded returns a transaction that has an effect only while the claim exists. Otherwise, it calls lose, and fails with held's error.

@@ -159,7 +159,7 @@ func (c *Client) historyID(ctx context.Context) (string, error) {
 }
 
 // checkHistory returns errCompacted if the server's data may have been replaced since the copy was made. A server that runs on an old copy
-// of its directory keeps its history ID, so this also compares the count and the newest key.
+// of its directory keeps its history ID, so this also compares the count and the newest key, or all keys of a small copy.
 func (c *Client) checkHistory(ctx context.Context, s keyRange, mirror mirroring, revision int64, isResumed bool) error {
 	if mirror.historyID == "" && isResumed {
 		return errCompacted
@@ -172,6 +172,9 @@ func (c *Client) checkHistory(ctx context.Context, s keyRange, mirror mirroring,
 	}
 	request, copied := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Revision: revision, Limit: 1}, mirror.keys
 	request.SortTarget, request.SortOrder = pb.RangeRequest_MOD, pb.RangeRequest_DESCEND
+	if copied.isSmall() {
+		request.Limit += int64(len(copied))
+	}
 	found, err := c.read(ctx, request)
 	if isUnanswered(err) {
 		return err

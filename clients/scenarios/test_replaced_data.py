@@ -103,6 +103,34 @@ def test_copies_are_loaded_again(servers, start, start_applications, new_proxy, 
             assert application.request("POST /run?task=report&at_least_ms=0") == "ran"
 
 
+def test_a_small_copy_notices_a_server_on_an_old_directory(servers, start, new_proxy, languages, tmp_path):
+    """The history ID, the number of keys and the newest key are all the same."""
+    proxy, member = new_proxy(), servers.members[0]
+
+    def start_and_write(value):
+        servers.start()
+        servers.put("cache/key", value)
+        servers.put("cache/newest", "same")
+
+    servers.kill(member)
+    shutil.copytree(servers.data_dir(member), tmp_path / "old")
+    start_and_write("old")
+    drivers = [start(language, endpoints=proxy.addresses) for language in languages]
+    for driver in drivers:
+        driver.call("cache", prefix="cache/", max_age_ms=MAX_AGE_MS)
+    with proxy.down():
+        servers.kill(member)
+        shutil.rmtree(servers.data_dir(member))
+        shutil.move(tmp_path / "old", servers.data_dir(member))
+        start_and_write("new")
+
+    def cached(driver):
+        driver.send("cached", key="cache/key")
+        return driver.reply().get("value")
+
+    eventually(lambda: {driver: cached(driver) for driver in drivers}, dict.fromkeys(drivers, "new"))
+
+
 def test_a_strict_cache_without_a_lease_does_not_use_its_copy(servers, start, languages):
     servers.tenure("cache", "allow", "cache/")
     write(servers, "old")

@@ -51,7 +51,7 @@ mod overrides;
 mod permissions;
 mod reader;
 pub mod secrets;
-mod tree;
+pub(crate) mod tree;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

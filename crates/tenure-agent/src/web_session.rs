@@ -61,6 +61,7 @@ pub use keys::namespace_key_range;
 pub use token::{BadSessionId, BadToken, SessionId, Token};
 #[cfg(feature = "tower-sessions")]
 pub use tower_store::{TowerStore, TowerStoreBuilder};
+pub use verbatim::check_numbers;
 
 const IDLE: Duration = Duration::from_secs(30 * 60);
 /// The shortest idle timeout that a session can have.

@@ -60,6 +60,9 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before another attempt to read all keys.
 const LOAD_PAUSE: Duration = Duration::from_secs(1);
 
+/// A copy up to this size is compared completely when its watch starts. Of a larger one, only the count and the newest key are.
+const COMPARED_BYTES_MAX: usize = 64 << 10;
+
 /// An up-to-date copy of all keys with a prefix; see [`Client::cache`]. All clones share it. The last one that is dropped ends the watch.
 #[derive(Clone)]
 #[must_use = "dropping the last clone stops the updates"]
@@ -282,6 +285,13 @@ impl Copy {
         }
     }
 
+    fn is_small(&self) -> bool {
+        self.keys
+            .values()
+            .try_fold(COMPARED_BYTES_MAX, |room, kv| room.checked_sub(kv.key.len() + kv.value.len()))
+            .is_some()
+    }
+
     fn has_reached(&self, header: &ResponseHeader) -> bool {
         self.cluster_id == header.cluster_id && self.revision >= header.revision
     }
@@ -499,7 +509,7 @@ impl Mirror {
     }
 
     /// Fails if the cluster's data was replaced while the watch was disconnected. A server that restarts without its data has a new
-    /// history ID. One that runs on an old copy of its directory has not, so this also compares the count and the newest key.
+    /// history ID. One that runs on an old copy of its directory has not, so this also compares keys.
     ///
     /// A strict cache then loses its lease, but its followers still need the new data. Without a history ID, the cache starts again.
     async fn check_history(&self, has_resumed: bool) -> Result<(), ClientError> {
@@ -512,9 +522,13 @@ impl Mirror {
         if !needs_check {
             return Ok(());
         }
-        let (history_id, revision) = {
+        let (history_id, revision, limit) = {
             let copy = self.copy.borrow();
-            (copy.history_id.clone(), copy.revision)
+            (
+                copy.history_id.clone(),
+                copy.revision,
+                if copy.is_small() { copy.keys.len() as i64 + 1 } else { 1 },
+            )
         };
         let is_same_history = match history_id {
             Some(id) => self.client.history_id().await? == Some(id),
@@ -523,7 +537,7 @@ impl Mirror {
         if !is_same_history {
             return Err(ClientError::WatchEnded { reason: "the data may have been replaced".to_owned() });
         }
-        let newest = Get::prefix(self.prefix.clone()).revision(revision).limit(1);
+        let newest = Get::prefix(self.prefix.clone()).revision(revision).limit(limit);
         let found = self.client.get(newest.sort(SortTarget::Mod, SortOrder::Descend)).await?;
         let keys = &self.copy.borrow().keys;
         let is_same = usize::try_from(found.count) == Ok(keys.len())

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	tenure "github.com/tenure/tenure/clients/go"
 )
 
@@ -23,7 +21,7 @@ func (d *driver) runRecipe(c command) (fields, error) {
 		}
 		return fields{"value": string(read.Kvs[0].Value)}, nil
 	case "set":
-		_, err := d.client.Txn(ctx).Then(clientv3.OpPut(c.Key, c.Value)).Commit()
+		_, err := d.client.Put(ctx, c.Key, c.Value)
 		return nil, err
 	case "set_expiring":
 		_, err := d.client.PutWithTTL(ctx, c.Key, c.Value, millis(c.TTLMs))

@@ -10,7 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -22,8 +24,10 @@ func Loss(value any) string { return lossIn(reflect.ValueOf(value), 0) }
 
 func lossIn(value reflect.Value, depth int) (loss string) {
 	// A level of JSON can consist of an interface, a pointer and a struct.
-	if !value.IsValid() || depth > 3*depthMax || encodesItself(value) {
+	if !value.IsValid() || depth > 3*depthMax {
 		return ""
+	} else if encodesItself(value) {
+		return lossByPromotion(value)
 	}
 	switch value.Kind() {
 	case reflect.String:
@@ -42,6 +46,7 @@ func lossIn(value reflect.Value, depth int) (loss string) {
 			loss = cmp.Or(lossIn(entry.Key(), depth+1), lossIn(entry.Value(), depth+1))
 		}
 	case reflect.Struct:
+		loss = lossByName(value)
 		for field, inner := range value.Fields() {
 			switch {
 			case field.Tag.Get("json") == "-" || inner.IsZero():
@@ -53,6 +58,73 @@ func lossIn(value reflect.Value, depth int) (loss string) {
 		}
 	}
 	return loss
+}
+
+// lossByPromotion finds a field that is dropped because the struct has the MarshalJSON of an embedded type, such as time.Time.
+func lossByPromotion(value reflect.Value) string {
+	if value = reflect.Indirect(value); value.Kind() != reflect.Struct || !value.CanInterface() {
+		return ""
+	}
+	isPromoted, dropped := false, ""
+	for field, inner := range value.Fields() {
+		if field.Anonymous && inner.CanInterface() && encodesItself(inner) && bytes.Equal(encoded(inner), encoded(value)) {
+			isPromoted = true
+		} else if field.IsExported() && field.Tag.Get("json") != "-" && !inner.IsZero() {
+			dropped = field.Name
+		}
+	}
+	if !isPromoted || dropped == "" {
+		return ""
+	}
+	return fmt.Sprintf("the field %s of %v, which is encoded as its embedded field; give that field a name", dropped, value.Type())
+}
+
+// encoded is nil after an error, which [Encode] reports.
+func encoded(value reflect.Value) []byte {
+	if value.CanAddr() {
+		value = value.Addr()
+	}
+	text, _ := json.Marshal(value.Interface())
+	return text
+}
+
+// jsonField is a field of a struct, or of one that it embeds. If fields have the same name, only one with the lowest rank is encoded,
+// and none if several have that rank.
+type jsonField struct {
+	rank  int
+	isSet bool
+}
+
+// lossByName finds a field that is dropped because another one has the same name in JSON.
+func lossByName(value reflect.Value) string {
+	byName := map[string][]jsonField{}
+	addFields(byName, value, 0)
+	for name, fields := range byName {
+		slices.SortFunc(fields, func(a, b jsonField) int { return a.rank - b.rank })
+		if len(fields) == 1 || fields[0].rank < fields[1].rank {
+			fields = fields[1:]
+		}
+		if slices.ContainsFunc(fields, func(field jsonField) bool { return field.isSet }) {
+			return fmt.Sprintf("one of the fields of %v that have the name %s; give them different tags", value.Type(), name)
+		}
+	}
+	return ""
+}
+
+func addFields(byName map[string][]jsonField, value reflect.Value, depth int) {
+	for field, inner := range value.Fields() {
+		tag := field.Tag.Get("json")
+		name, _, _ := strings.Cut(tag, ",")
+		switch embedded := reflect.Indirect(inner); {
+		case tag == "-" || depth > depthMax:
+		case field.Anonymous && name == "" && embedded.Kind() == reflect.Struct:
+			addFields(byName, embedded, depth+1)
+		case field.IsExported() && name != "":
+			byName[name] = append(byName[name], jsonField{2 * depth, !inner.IsZero()})
+		case field.IsExported():
+			byName[field.Name] = append(byName[field.Name], jsonField{2*depth + 1, !inner.IsZero()})
+		}
+	}
 }
 
 func encodesItself(value reflect.Value) bool {
@@ -77,8 +149,8 @@ func hasRounded(text []byte, target any) bool {
 		return false
 	}
 	// A target that cannot be encoded cannot be checked.
-	encoded, _ := Encode(target)
-	decoded := longIntegers(encoded)
+	again, _ := Encode(target)
+	decoded := longIntegers(again)
 	for integer := range stored {
 		float, _ := strconv.ParseFloat(integer, 64)
 		if !decoded[integer] && decoded[strconv.FormatFloat(float, 'f', -1, 64)] {

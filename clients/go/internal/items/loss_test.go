@@ -1,8 +1,44 @@
-// Tests of the error for rounded integers.
+// Tests of the errors for dropped fields and rounded integers.
 
 package items
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
+
+func TestADroppedFieldIsALoss(t *testing.T) {
+	type A struct{ ID string }
+	type B struct{ ID string }
+	type both struct {
+		A
+		B
+	}
+	type shadowing struct {
+		A
+		ID string
+	}
+	type dated struct {
+		time.Time
+		Note string
+	}
+	for _, step := range []struct {
+		value  any
+		isLoss bool
+	}{
+		{both{}, false},
+		{both{A: A{"a"}}, true},
+		{shadowing{ID: "outer"}, false},
+		{shadowing{A{"inner"}, "outer"}, true},
+		{dated{Time: time.Now()}, false},
+		{&dated{time.Now(), "note"}, true},
+		{map[string]any{"at": time.Now(), "no": (*time.Time)(nil)}, false},
+	} {
+		if loss := Loss(step.value); (loss != "") != step.isLoss {
+			t.Errorf("%#v: %q", step.value, loss)
+		}
+	}
+}
 
 func TestARoundedIntegerIsAnError(t *testing.T) {
 	for _, step := range []struct {

@@ -118,6 +118,16 @@ pub fn not_a_number(node: &Node, text: &str) -> String {
     node.error(format!("{text} is not a number in JSON; write it in quotes"))
 }
 
+/// The first number in a JSON document that a [`Value`] would round.
+pub fn rounded_number(node: &Node) -> Option<&str> {
+    match &node.content {
+        Content::Text(_) => None,
+        Content::Plain(text) => text.parse().is_ok_and(|number| !is_exact(&number, text)).then_some(text),
+        Content::List(items) => items.iter().find_map(rounded_number),
+        Content::Map(pairs) => pairs.iter().find_map(|(_, value)| rounded_number(value)),
+    }
+}
+
 fn is_exact(number: &Number, text: &str) -> bool {
     /// Programs write doubles with as few digits as possible, or with a fixed count up to this one.
     const DIGIT_COUNT_MAX: usize = 17;

@@ -5,6 +5,16 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, value::RawValue};
 
+use crate::config::tree::rounded_number;
+
+/// Refuses JSON with a number that [`Content`](super::Content) would round. Check text with it before you parse it as a session's data.
+pub fn check_numbers(json: &str) -> Result<(), String> {
+    match rounded_number(&tenure_text::json::read(json)?) {
+        Some(_) => Err("a number has too many digits to be stored exactly; write it in quotes".to_owned()),
+        None => Ok(()),
+    }
+}
+
 /// The JSON of `new`, with as much of `old` as possible. New fields come last.
 pub(super) fn rewrite(old: &str, new: &Value) -> String {
     if serde_json::from_str::<Value>(old).is_ok_and(|old| old == *new) {

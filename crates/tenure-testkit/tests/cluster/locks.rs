@@ -4,6 +4,7 @@ mod caches;
 mod defaults;
 mod leader_loops;
 mod readers;
+mod safety;
 mod semaphores;
 mod strict_caches;
 

@@ -190,6 +190,7 @@ pub fn session(text: &str) -> Result<SessionId, String> {
 }
 
 fn object(text: &str) -> Result<Map<String, Value>, String> {
-    serde_json::from_str(text)
-        .map_err(|error| format!("use a JSON object, such as {{\"theme\": \"dark\"}} ({error})"))
+    let object = serde_json::from_str(text)
+        .map_err(|error| format!("use a JSON object, such as {{\"theme\": \"dark\"}} ({error})"))?;
+    tenure_agent::web_session::check_numbers(text).map(|()| object)
 }

@@ -18,7 +18,7 @@ use crate::{
         fields::Fields,
         http::{
             access::bearer,
-            call::{Builder, Call, Response, empty, header_text, json},
+            call::{Builder, Call, Response, empty, header_text, json, parse_object},
             live,
             pages::{Page, Paging},
         },
@@ -52,9 +52,19 @@ pub(in crate::serve) async fn list_namespaces(call: Call) -> Result<Response> {
     .await
 }
 
+async fn exact_fields(call: &mut Call) -> Result<Fields> {
+    let body = call.json_bytes(BODY_BYTES_MAX).await?;
+    let object = parse_object(&body)?;
+    if !object.is_empty() {
+        let text = tenure_text::decode(&body).map_err(Problem::invalid)?;
+        crate::web_session::check_numbers(&text).map_err(Problem::invalid)?;
+    }
+    Ok(Fields::new(object))
+}
+
 pub(in crate::serve) async fn create(mut call: Call) -> Result<Response> {
     let store = store(&call)?;
-    let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);
+    let mut fields = exact_fields(&mut call).await?;
     let content = Content {
         user: fields.or_default("user")?,
         idle: fields.duration("idle")?.unwrap_or(Content::default().idle),
@@ -132,7 +142,7 @@ pub(in crate::serve) async fn read(call: Call) -> Result<Response> {
 
 pub(in crate::serve) async fn change(mut call: Call) -> Result<Response> {
     let store = store(&call)?;
-    let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);
+    let mut fields = exact_fields(&mut call).await?;
     let (user, idle): (Option<String>, _) = (fields.optional("user")?, fields.duration("idle")?);
     let patch: Map<String, Value> = fields.or_default("data")?;
     fields.finish()?;

@@ -34,6 +34,25 @@ async fn check(agent: &TestAgent, base: &str, token: &str) -> Reply {
 }
 
 #[test]
+fn a_number_that_would_be_rounded_is_refused() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let token = create(&agent, SHOP).await;
+        for number in ["123456789012345678901234567890", "0.1234567890123456789012"] {
+            let body = format!(r#"{{"data": {{"ids": [{number}]}}}}"#);
+            for request in
+                [agent.request("POST", &format!("{SHOP}/sessions")), own(&agent, "PATCH", SHOP, &token)]
+            {
+                request.body(body.clone()).send().await.fails(400, "too many digits");
+            }
+        }
+        let exact = r#"{"data": {"a": [18446744073709551615, 0.1, 1e300, true]}}"#;
+        own(&agent, "PATCH", SHOP, &token).body(exact).send().await.ok();
+    });
+}
+
+#[test]
 fn a_token_works_only_on_the_routes_of_its_namespace() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
