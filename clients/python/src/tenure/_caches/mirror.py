@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import math
 
 from .. import _arguments as arguments
@@ -17,6 +18,8 @@ from .strict import StrictLease
 
 # The value of a key that is being computed.
 FILLING = b"\0filling"
+# A copy up to this size is compared completely when its watch starts.
+_COMPARED_BYTES_MAX = 64 << 10
 
 
 class Mirror:
@@ -229,13 +232,16 @@ class Mirror:
                 self._strict_lease.moved(self.revision, has_changed=bool(changes))
 
     async def _has_same_history(self) -> bool:
-        """A server on an old copy of its directory keeps its history ID, so the count and the newest key matter too."""
+        """A server on an old copy of its directory keeps its history ID, so the keys are compared too."""
         if (await self.cluster.history_id() != self._history_id) if self._history_id else self._checked_start:
             return False
         request = etcd.RangeRequest(
             key=self._key_range[0], range_end=self._key_range[1], revision=self.revision, limit=1
         )
         request.sort_target, request.sort_order = etcd.RangeRequest.MOD, etcd.RangeRequest.DESCEND
+        sizes = itertools.accumulate(len(kv.key) + len(kv.value) for kv in self._keys.values() if kv)
+        if all(size <= _COMPARED_BYTES_MAX for size in sizes):
+            request.limit += len(self._keys)
         found = await self.cluster.read(request)
         return found.count == len(self._keys) and all(key_value(kv) == self._keys.get(kv.key) for kv in found.kvs)
 
