@@ -4,10 +4,14 @@ import asyncio
 import contextlib
 import contextvars
 import functools
-from concurrent.futures import ThreadPoolExecutor
+import io
+import itertools
+from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
-from conftest import TIMEOUT
+import werkzeug
+from conftest import TIMEOUT, python
+from starlette.responses import StreamingResponse
 from test_locks import queue_has, run
 
 import tenure
@@ -30,7 +34,8 @@ def test_a_generator_holds_the_lock_until_it_ends(client, wrap):
             held_at_end.append(bool(client.leader("a")))
 
     held_at_end, steps = [], echo()
-    assert not client.leader("a") and next(steps).key == client.leader("a").key and steps.send(7) == 7
+    assert bool(client.leader("a")) == (wrap is hidden)
+    assert next(steps).key == client.leader("a").key and steps.send(7) == 7
     with pytest.raises(RuntimeError, match="current lock"):
         client.current_lock()
     with pytest.raises(StopIteration, match="caught"):
@@ -111,6 +116,76 @@ def test_work_that_would_run_after_the_release_is_refused(client, server):
             client.locked("a", ttl=600)(hidden(function))()
     run(server, scenario)
     assert not client.leader("a")
+
+
+def test_a_returned_generator_or_context_manager_keeps_the_lock_of_the_call(client):
+    def compare(token):
+        yield client.current_lock().token == token == client.leader("a").create_revision
+
+    def echo():
+        yield (yield)
+
+    locked = client.locked("a", ttl=600)
+    returns_generator = locked(lambda: compare(client.current_lock().token))
+    assert list(returns_generator()) == [True]
+    with locked(lambda: contextlib.contextmanager(compare)(client.current_lock().token))() as is_same_hold:
+        assert is_same_hold
+    unread = returns_generator()
+    with pytest.raises(tenure.LockTimeout, match="forever"):
+        returns_generator()
+    del unread
+    assert not client.leader("a")
+    started = echo()
+    assert locked(lambda: next(started) or started)().send(7) == 7
+
+
+def test_lazy_results_are_refused_and_finished_ones_are_not(client):
+    returns, pending, done = client.locked("a", ttl=600)(lambda result: result), Future(), Future()
+    done.set_result(7)
+    for wrap in enumerate, zip, itertools.chain, StreamingResponse, werkzeug.Response:
+        with pytest.raises(tenure.InvalidArgument, match="after its lock is released"):
+            returns(wrap(line for line in [b"x"]))
+        for plain in wrap([b"x"]), wrap(io.BytesIO()):
+            assert returns(plain) is plain
+    for lazy in pending, map(str, [1]), filter(bool, [1]):
+        with pytest.raises(tenure.InvalidArgument, match="after its lock is released"):
+            returns(lazy)
+    for plain in done, io.BytesIO(), iter([1]), range(1), contextlib.nullcontext():
+        assert returns(plain) is plain
+    assert pending.cancelled() and not client.leader("a")
+
+
+def test_a_streaming_response_of_django_is_refused_unless_it_has_a_file(server):
+    code = """
+import io, sys, pytest, tenure
+from django.conf import settings
+from django.http import FileResponse, StreamingHttpResponse
+settings.configure()
+locked = tenure.Client(sys.argv[1], timeout=60).locked("a", ttl=600)
+locked(FileResponse)(io.BytesIO())
+with pytest.raises(tenure.InvalidArgument, match="StreamingHttpResponse"):
+    locked(lambda: StreamingHttpResponse(line for line in "x"))()
+"""
+    python(code, server.endpoints)
+
+
+def test_a_returned_task_is_refused_before_it_starts(client, server):
+    async def work():
+        started.append(True)
+
+    async def start(*_):
+        return asyncio.create_task(work())
+
+    async def scenario(aio):
+        for call in aio.locked("a", ttl=600)(start), lambda: aio.lead("a", start, ttl=600):
+            with pytest.raises(tenure.InvalidArgument, match="after its lock is released"):
+                await call()
+
+    started = []
+    run(server, scenario)
+    with pytest.raises(tenure.InvalidArgument, match=r"tenure\.aio\.Client"):
+        client.lead("a", lambda _: work(), ttl=600)
+    assert not started and not client.leader("a")
 
 
 def test_a_context_manager_below_another_decorator_holds_the_lock(client):

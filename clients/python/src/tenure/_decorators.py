@@ -18,6 +18,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from typing import Any, Protocol, overload
 
 from . import _arguments as arguments
+from . import _deferred as deferred
 from ._arguments import Text
 from ._handles import LockBase
 from .errors import InvalidArgument, LockLost
@@ -76,23 +77,32 @@ def _plain(name: _Name, take: _Take, function: _Function) -> _Function:
         chosen = _choose(name, positional, named)
         with take(chosen) as lock, lock._running():
             result = function(*positional, **named)
-        if inspect.isgenerator(result):
-            return _generator(chosen, take, lambda: result)()
-        if wraps_generator and isinstance(result, AbstractContextManager):
-            return _context_manager(chosen, take, lambda: result)()
-        if _is_deferred(result) or (wraps_async_generator and isinstance(result, AbstractAsyncContextManager)):
-            raise _refuse_uncovered(function, result)
-        return result
+            if inspect.isgenerator(result):
+                return _keep_lock(chosen, take, result)
+            if deferred.is_unentered(result) or (wraps_generator and isinstance(result, AbstractContextManager)):
+                return contextlib.contextmanager(_keep_lock)(chosen, take, _enter(lambda: result))
+            if wraps_async_generator and isinstance(result, AbstractAsyncContextManager):
+                raise deferred.refusal(function, result)
+            deferred.refuse(function, result)
+            return result
 
     return call
 
 
-def _context_manager(name: _Name, take: _Take, function: _Function) -> _Function:
-    def enter(*positional: Any, **named: Any) -> Iterator[Any]:
-        with function(*positional, **named) as value:
-            yield value
+def _keep_lock(name: Text, take: _Take, inner: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+    """Re-enters the caller's lock at once, and holds it until the generator ends, is closed or is dropped."""
+    covered: Generator[Any, Any, Any] = _generator(name, take, lambda: inner, pauses_first=True)()
+    next(covered)
+    return covered
 
-    return contextlib.contextmanager(_generator(name, take, enter))
+
+def _context_manager(name: _Name, take: _Take, function: _Function) -> _Function:
+    return contextlib.contextmanager(_generator(name, take, functools.partial(_enter, function)))
+
+
+def _enter(function: _Function, /, *positional: Any, **named: Any) -> Generator[Any]:
+    with function(*positional, **named) as value:
+        yield value
 
 
 def _coroutine(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
@@ -100,18 +110,20 @@ def _coroutine(name: _Name, take: _TakeAsync, function: _Function) -> _Function:
         async with take(_choose(name, positional, named)) as lock:
             with lock._running():
                 result = await function(*positional, **named)
-        if _is_deferred(result):
-            raise _refuse_uncovered(function, result)
-        return result
+                deferred.refuse(function, result)
+                return result
 
     return call
 
 
-def _generator(name: _Name, take: _Take, function: _Function) -> _Function:
+def _generator(name: _Name, take: _Take, function: _Function, *, pauses_first: bool = False) -> _Function:
+    """With `pauses_first`, an extra first step only takes the lock."""
+
     def call(*positional: Any, **named: Any) -> Generator[Any, Any, Any]:
         with take(_choose(name, positional, named)) as lock:
             inner = function(*positional, **named)
-            step, value = inner.send, None
+            step: _Function = (lambda _: None) if pauses_first else inner.send
+            value = None
             try:
                 while True:
                     lock._entry.check_protects()
@@ -203,17 +215,3 @@ def _layers(function: _Function | None) -> Iterator[_Function]:
 def _is_made_by(decorator: _Function, function: _Function) -> bool:
     """All wrappers from one decorator share their code."""
     return getattr(function, "__code__", None) is decorator(function).__code__
-
-
-def _is_deferred(result: object) -> bool:
-    return inspect.isgenerator(result) or inspect.isasyncgen(result) or inspect.iscoroutine(result)
-
-
-def _refuse_uncovered(function: _Function, result: object) -> InvalidArgument:
-    if inspect.iscoroutine(result):
-        # Otherwise, Python would warn that it was never awaited.
-        result.close()
-    return InvalidArgument(
-        f"{function!r} has returned work that would run after its lock is released. "
-        "Put `locked` of tenure.aio.Client directly on the function that awaits or yields."
-    )

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Self
 
 from . import _arguments as arguments
-from . import _callbacks, _decorators, _nesting, _watch
+from . import _callbacks, _decorators, _deferred, _nesting, _watch
 from . import _kv as kv
 from . import _termination as termination
 from ._arguments import Text
@@ -456,7 +456,8 @@ class Client(ClientBase, _Closing):
 
         `name` can be a function that gets the arguments of the call, and returns the name. `current_lock` tells the
         function of a risk or a loss. A generator holds the lock from its first step until it ends or is closed, so
-        `until_complete` has no effect.
+        `until_complete` has no effect. A generator or a `@contextmanager` that the function returns keeps the lock
+        of the call. Other unfinished work, such as a future, a `map` or a streaming response, raises `InvalidArgument`.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
 
@@ -505,7 +506,7 @@ class Client(ClientBase, _Closing):
                 try:
                     with _open(core, core.runs.start(campaign), core.locks.release, Leadership) as leadership:
                         with leadership._running():
-                            work(leadership)
+                            _deferred.refuse(work, work(leadership))
                     return
                 except (Closed, LeaseLost) as error:
                     if not leads_again(core, leadership, error):

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from . import _arguments as arguments
-from . import _callbacks, _decorators, _nesting, _watch
+from . import _callbacks, _decorators, _deferred, _nesting, _watch
 from . import _kv as kv
 from . import _termination as termination
 from ._arguments import Text
@@ -454,7 +454,8 @@ class Client(ClientBase, _Closing):
         """A decorator that runs each call in an `async with` block of `lock`. `name` can be a function of the arguments.
 
         A call from within such a block of the same task re-enters it. An async generator holds the lock from its
-        first step until it ends or is closed.
+        first step until it ends or is closed. If a coroutine returns unfinished work, such as a task, a generator or a
+        streaming response, the call raises `InvalidArgument`.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
         return functools.partial(_decorators.for_asyncio, name, functools.partial(_start_run, self, options))
@@ -496,7 +497,7 @@ class Client(ClientBase, _Closing):
                 try:
                     async with _take(core, lambda: core.runs.start(campaign), Leadership) as leadership:
                         with leadership._running():
-                            await work(leadership)
+                            _deferred.refuse(work, await work(leadership))
                     return
                 except (Closed, LeaseLost) as error:
                     if not leads_again(core, leadership, error):
