@@ -325,6 +325,8 @@ struct Locks {
     guards: Vec<pb::Compare>,
     /// The session of the last one.
     session: Option<LeaseId>,
+    /// One of them was already lost when it was added. The cluster may still have its claim.
+    is_lost: bool,
 }
 
 impl Txn {
@@ -360,6 +362,7 @@ impl Txn {
     }
 
     pub(crate) fn until(mut self, deadline: Deadline) -> Txn {
+        self.1.is_lost |= deadline.has_passed();
         self.1.deadline = Some(self.1.deadline.map_or(deadline, |other| other.min(deadline)));
         self
     }
@@ -460,7 +463,7 @@ impl Client {
     /// [`ClientError::LockLost`] if a [lock](Txn::held) is lost, and with [`ClientError::TooLate`] if one has less time left than
     /// [`Txn::with_at_least`] requires. Neither branch runs then.
     pub async fn txn(&self, Txn(mut request, locks): Txn) -> Result<pb::TxnResponse, ClientError> {
-        let Locks { deadline, at_least, guards, session } = locks;
+        let Locks { deadline, at_least, guards, session, is_lost } = locks;
         if let Some(remaining) = deadline.map(|deadline| deadline.remaining())
             && remaining < at_least
         {
@@ -469,6 +472,9 @@ impl Client {
         let Some(session) = session else {
             return self.txn_by(Rules::WRITE_WITH_ID, Txn(request, Locks::default())).await;
         };
+        if is_lost {
+            return Err(ClientError::LockLost { id: session });
+        }
         request.compare.retain(|compare| !guards.contains(compare));
         let mut guarded = Txn::new().then(Txn(request, Locks::default()));
         guarded.0.compare = guards;
