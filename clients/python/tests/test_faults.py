@@ -69,6 +69,17 @@ def test_without_answers_a_session_is_at_risk_and_then_lost_for_good(tmp_path):
         assert session.state is State.LOST and cache.get("k") is None and len(risks) == 1
 
 
+def test_the_log_names_a_lock_that_an_outage_has_cost(tmp_path, caplog):
+    with Cluster(tmp_path) as cluster, cluster.client() as client:
+        session = client.session(3)
+        session.lock("released").release()
+        session.lock("a")
+        cluster.pause()
+        until(lambda: "lost the lock 'a': no renewal was answered" in caplog.text)
+        cluster.resume()
+    assert "'released'" not in caplog.text
+
+
 @pytest.mark.parametrize(("count", "ttl", "interval"), [(1, 4.5, 0.6), (2, 4.5, 0.6), (2, 3, 0.2), (2, 60, 20)])
 def test_renewals_leave_time_for_a_failover(monkeypatch, count, ttl, interval):
     with tenure.Client([free_address() for _ in range(count)]) as client:

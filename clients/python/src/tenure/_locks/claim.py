@@ -86,6 +86,11 @@ class Claim(Hold):
         self.end(Loss(Cause.UNCLAIMED))
         return self.error(self.ended or Loss(Cause.UNCLAIMED))
 
+    def _log_loss_of_lease(self) -> None:
+        """The renewer's record has only the ID of the lease."""
+        if (loss := self.loss()) and loss.cause not in (Cause.RELEASED, Cause.UNCLAIMED):
+            log(logging.WARNING, "lost %s: %s", self.request.title, loss)
+
     async def enter(self, *, only_if_free: bool) -> None:
         """Creates the key. This goes on after a cancellation, so that its outcome is known."""
         self._entering = self._cluster.runner.try_later(self._enter(only_if_free))
@@ -137,7 +142,9 @@ class Claim(Hold):
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(REREAD_INTERVAL * random.SystemRandom().uniform(0.8, 1)):
                         await self._watches.changed(key_ranges, revision, {*keys, self.key, name})
-        self.bind(self._cluster.runner.spawn(self._watch_key(revision)))
+        watching = self._cluster.runner.spawn(self._watch_key(revision))
+        watching.add_done_callback(lambda _: self._log_loss_of_lease())
+        self.bind(watching)
         self._is_held = True
         if self.has_waited and self.request.permits:
             # Waiters of older versions watch for this write. The permit does not depend on it.
