@@ -88,6 +88,21 @@ def test_a_computation_that_fails_or_is_out_of_date_stores_nothing(client):
     assert cache.get_or_fill("p/1", lambda: client.put("p/1", "newer") and "own", ttl=600) == b"newer"
 
 
+def test_a_computation_cannot_wait_for_its_own_key(client, server):
+    fails = pytest.raises(tenure.LockTimeout, match="forever")
+
+    async def scenario(aio):
+        async with aio.cache("p/") as cache:
+            with fails:
+                await cache.get_or_fill("p/3", lambda: cache.get_or_fill("p/3", str, ttl=60), ttl=60)
+
+    cache, other = client.cache("p/"), client.cache("p/")
+    with fails:
+        cache.get_or_fill("p/1", lambda: other.get_or_fill("p/1", str, ttl=60), ttl=60)
+    assert cache.get_or_fill("p/1", lambda: cache.get_or_fill("p/2", lambda: "page", ttl=60), ttl=60) == b"page"
+    run(server, scenario)
+
+
 def test_a_cancelled_computation_passes_to_the_next_task(client, server):
     async def scenario(aio):
         has_begun = asyncio.Event()

@@ -297,7 +297,8 @@ class Cache(CacheBase, _Closing):
         """The value of a key. If it is missing, one caller in the cluster computes it, and stores it for `ttl` seconds.
 
         The others wait. If `compute` raises, the next caller computes. If the key is written or deleted meanwhile, the
-        result is not stored. Its caller then gets the key's new value, or the result if there is none.
+        result is not stored. Its caller then gets the key's new value, or the result if there is none. If `compute`
+        asks for the same key, that call raises `LockTimeout`.
         """
         _check_is_plain(compute)
         (runner, mirror, filler), ttl_ms = self._copy, arguments.milliseconds("ttl", ttl, TTL_MIN)
@@ -305,8 +306,9 @@ class Cache(CacheBase, _Closing):
             return cached.value
         found: bytes | Mark = b""
         try:
-            found = runner.block(filler.value_or_mark(mirror.inside(key)), filler.unmark)
-            return found if isinstance(found, bytes) else runner.block(filler.store(found, compute(), ttl_ms))
+            with filler.calling(mirror.inside(key)):
+                found = runner.block(filler.value_or_mark(mirror.inside(key)), filler.unmark)
+                return found if isinstance(found, bytes) else runner.block(filler.store(found, compute(), ttl_ms))
         finally:
             runner.detach(filler.unmark, found)
 
@@ -323,8 +325,8 @@ class Cache(CacheBase, _Closing):
 class Client(ClientBase, _Closing):
     """A connection to a cluster. Keys and values are bytes, or strings that are stored as UTF-8. Times are in seconds.
 
-    `timeout` limits how long a call tries to reach the cluster. A lock call tries until its own timeout, if that is
-    longer. A timeout, a cancellation or an exception from a signal handler removes a waiter from the queue.
+    `timeout` limits how long a call tries to reach the cluster. A lock call tries until its own timeout instead, unless
+    that is 0. A timeout, a cancellation or an exception from a signal handler removes a waiter from the queue.
 
     `close()` and a normal exit of the process wait for the holders of locks, and revoke all sessions. A `__del__` method
     may call `release` and `close`. Other calls raise `RuntimeError` if the garbage collector runs it in the client's

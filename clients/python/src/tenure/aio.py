@@ -328,13 +328,14 @@ class Cache(CacheBase, _Closing):
         (runner, mirror, filler), ttl_ms = self._copy, arguments.milliseconds("ttl", ttl, TTL_MIN)
         if cached := await self.get(key):
             return cached.value
-        found = await runner.wait(filler.value_or_mark(mirror.inside(key)), filler.unmark)
-        if isinstance(found, bytes):
-            return found
-        try:
-            return await runner.wait(filler.store(found, await compute(), ttl_ms))
-        finally:
-            runner.detach(filler.unmark, found)
+        with filler.calling(mirror.inside(key)):
+            found = await runner.wait(filler.value_or_mark(mirror.inside(key)), filler.unmark)
+            if isinstance(found, bytes):
+                return found
+            try:
+                return await runner.wait(filler.store(found, await compute(), ttl_ms))
+            finally:
+                runner.detach(filler.unmark, found)
 
     async def refresh(self) -> None:
         """Waits until the cache has all writes that were acknowledged before this call."""

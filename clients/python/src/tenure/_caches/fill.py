@@ -8,6 +8,8 @@ discards a result that is being computed.
 import asyncio
 import contextlib
 import weakref
+from collections.abc import Iterator
+from contextvars import ContextVar
 from dataclasses import dataclass
 
 from .. import _arguments as arguments
@@ -18,13 +20,17 @@ from .._leases.lease import Lease
 from .._net.hedge import PAUSE
 from .._runtime.clock import now
 from .._runtime.limiter import Limiter
+from .._runtime.owner import Owner
 from .._wire import etcd
 from .._wire import leases as wire
-from ..errors import InvalidArgument
+from ..errors import InvalidArgument, LockTimeout
 from .mirror import FILLING, Mirror
 
 # If a caller crashes, another one computes the value after this time.
 MARK_TTL_MS = 5000
+
+# The calls that the current code is part of. Each has the leases of its client, its key and its caller.
+_CALLS: ContextVar[tuple[tuple[Leases, bytes, Owner], ...]] = ContextVar("tenure.fills", default=())
 
 
 @dataclass(frozen=True)
@@ -40,6 +46,19 @@ class Filler:
         self._mirror = mirror
         # The callers of this process wait for each other without asking the cluster.
         self._key_mutexes: weakref.WeakValueDictionary[bytes, Limiter] = weakref.WeakValueDictionary()
+
+    @contextlib.contextmanager
+    def calling(self, key: bytes) -> Iterator[None]:
+        """Surrounds a call in the program's thread. Raises if the call is part of the computation of the same key."""
+        call = self._leases, key, Owner.current()
+        if call in _CALLS.get():
+            raise LockTimeout(f"the caller is computing the key {key!r}, so this call would wait forever")
+        token = _CALLS.set((*_CALLS.get(), call))
+        try:
+            yield
+        finally:
+            with contextlib.suppress(ValueError):  # The garbage collector ends a coroutine in any context.
+                _CALLS.reset(token)
 
     async def value_or_mark(self, key: bytes) -> bytes | Mark:
         """With a mark, the caller must compute the value, and then `unmark`."""
