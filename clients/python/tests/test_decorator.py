@@ -324,6 +324,58 @@ def test_a_call_that_would_wait_for_its_caller_forever_fails(client, server):
     run(server, scenario)
 
 
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_call_waits_for_an_async_generator_that_its_caller_has_dropped(client, server, is_wrapped):
+    async def scenario(aio):
+        @aio.locked("a", ttl=600)
+        async def rows():
+            yield 7
+
+        async def wrapper():
+            async for row in rows():
+                yield row
+
+        async def first():
+            async for row in wrapper() if is_wrapped else rows():
+                return row
+
+        assert await first() == await first() == 7
+        async with aio.lock("a", ttl=600):
+            pass
+
+    run(server, scenario)
+
+
+@pytest.mark.parametrize("ephemeral", [False, True])
+def test_a_caller_that_holds_all_permits_cannot_wait_for_another(client, ephemeral):
+    take = functools.partial(client.lock, "a", ttl=600, permits=2, ephemeral=ephemeral)
+    fails = pytest.raises(tenure.LockTimeout, match="forever")
+    with take() as outer, outer.reenter():
+        with fails:
+            client.lock("a", shared=True)
+        with take():
+            with fails:
+                take()
+            if not ephemeral:
+                client.resize("a", 3)
+                take().release()
+
+
+@pytest.mark.parametrize("kind", [staticmethod, classmethod])
+def test_it_can_be_above_staticmethod_and_classmethod(client, server, kind):
+    async def is_held(*positional):
+        return positional, bool(client.leader("a"))
+
+    async def scenario(aio):
+        class Shop:
+            plain = client.locked("a", ttl=600)(kind(lambda *positional: (positional, bool(client.leader("a")))))
+            awaited = aio.locked("a", ttl=600)(kind(is_held))
+
+        assert Shop().plain(7) == await Shop().awaited(7) == ((7,) if kind is staticmethod else (Shop, 7), True)
+
+    run(server, scenario)
+
+
 def test_an_upgrade_succeeds_alone_and_fails_beside_others(client):
     @client.locked("a", ttl=600)
     def write():

@@ -9,7 +9,8 @@ import asyncio
 import contextlib
 import functools
 import inspect
-from collections.abc import Sequence
+import weakref
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from types import FrameType
 
@@ -33,6 +34,13 @@ def stack(start: FrameType | None = None) -> dict[object, int]:
     return frames
 
 
+def _async_generators(frame: FrameType | None) -> Iterator[weakref.ref[object]]:
+    while frame:
+        if inspect.isasyncgen(generator := frame.f_generator):
+            yield weakref.ref(generator)
+        frame = frame.f_back
+
+
 @dataclass(frozen=True)
 class CallSite:
     """Where a block starts or ends. `__exit__` is not told its block, and a generator can end in any thread or task."""
@@ -43,6 +51,8 @@ class CallSite:
     generator: object
     # The stack outside of the generator, if there is one.
     readers: dict[object, int]
+    # The async generators on the stack. The event loop closes a dropped one later, but its reference is dead at once.
+    async_generators: tuple[weakref.ref[object], ...]
 
     @staticmethod
     def current() -> CallSite:
@@ -51,7 +61,8 @@ class CallSite:
         while frame and not frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
             frame = frame.f_back
         readers = stack(frame.f_back) if frame and frame.f_back else {}
-        return CallSite(Owner.current(), calling, frame and (id(frame), frame.f_code), readers)
+        generator = frame and (id(frame), frame.f_code)
+        return CallSite(Owner.current(), calling, generator, readers, tuple(_async_generators(frame)))
 
     def find_start(self, starts: Sequence[CallSite]) -> int:
         """The index of the block that ends here. `starts` has the oldest block first."""

@@ -40,6 +40,8 @@ class AsyncDecorator(Protocol):
 
 
 def for_threads(name: _Name, take: _Take, function: _Function) -> _Function:
+    if isinstance(function, staticmethod | classmethod):
+        return _rewrap(function, for_threads(name, take, function.__func__))
     arguments.function(function)
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
         raise InvalidArgument(f"{function!r} must not be async. Async functions need tenure.aio.Client.")
@@ -56,6 +58,8 @@ def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function
         async with function(*positional, **named) as value:
             yield value
 
+    if isinstance(function, staticmethod | classmethod):
+        return _rewrap(function, for_asyncio(name, take, function.__func__))
     # Another decorator can hide the kind of the function.
     for layer in _layers(function):
         if _is_made_by(contextlib.asynccontextmanager, layer):
@@ -65,6 +69,12 @@ def for_asyncio(name: _Name, take: _TakeAsync, function: _Function) -> _Function
         if inspect.iscoroutinefunction(layer):
             return functools.wraps(function)(_coroutine(name, take, function))
     raise InvalidArgument(f"{function!r} must be an async function. Others need tenure.Client.")
+
+
+def _rewrap(method: Any, wrapper: _Function) -> _Function:
+    """A plain function in place of a static or class method would get the instance as its first argument."""
+    rewrapped: _Function = type(method)(wrapper)
+    return rewrapped
 
 
 def _plain(name: _Name, take: _Take, function: _Function) -> _Function:

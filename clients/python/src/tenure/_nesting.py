@@ -5,6 +5,7 @@ The thread alone does not identify the holder, because a pool can use it for oth
 in a block. So the frame of the `with` statement must also be on the caller's stack.
 """
 
+import contextlib
 import math
 import weakref
 from collections.abc import Callable, Iterator
@@ -17,7 +18,7 @@ from ._locks.acquisition import Entry
 from ._locks.queue import Request
 from ._runtime.owner import Owner
 from ._runtime.runner import Work
-from .errors import LockTimeout
+from .errors import LockTimeout, Unavailable
 
 # The `with` statements that have started in this context, each with the ID of its client's core.
 _BLOCKS: ContextVar[tuple[tuple[int, weakref.ref[Block]], ...]] = ContextVar("tenure.blocks", default=())
@@ -59,17 +60,31 @@ def recognize(
         holders = entries | {other for entry in entries for other in entry.acquisition.entries & of_runs}
         # A later block of the same object may be in another thread.
         return lambda: core.locks.upgrade(holders, request, lambda left: take(request.repeated(left)))
-    if request.timeout == math.inf and any(_blocks_forever(block, request) for block in blocks):
-        raise LockTimeout(
-            f"{request.title} is held by the caller or by a generator that it reads, so this call would wait forever. "
-            "Use `reenter` of the held lock, or finish the generator first."
-        )
+    own = {block.entry for block in blocks if request.timeout == math.inf and _outlasts_call(block)}
+    if any(request.is_exclusive or entry.request.value != request.value for entry in own):
+        raise _self_wait(request)
+    if own and request.permits:
+        return lambda: _take_permit(core, request, take, len({entry.claim for entry in own}))
     return lambda: take(request)
 
 
-def _blocks_forever(block: Block, request: Request) -> bool:
-    conflicts = request.is_exclusive or block.entry.request.is_exclusive
-    return conflicts and not block.entry.claim.loss() and (_encloses_caller(block) or _is_read_by_caller(block))
+async def _take_permit(core: Core, request: Request, take: Callable[[Request], Work[Entry]], held_count: int) -> Entry:
+    """The number in the request can be from before a resize. In an outage, it is unknown, and the call waits."""
+    with contextlib.suppress(Unavailable):
+        if held_count >= (await core.locks.permits.stored(request) if request.stores_permits else request.permits):
+            raise _self_wait(request)
+    return await take(request)
+
+
+def _self_wait(request: Request) -> LockTimeout:
+    return LockTimeout(
+        f"{request.title} is held by the caller or by a generator that it reads, so this call would wait forever. "
+        "Use `reenter` of the held lock, or finish the generator first."
+    )
+
+
+def _outlasts_call(block: Block) -> bool:
+    return not block.entry.claim.loss() and (_encloses_caller(block) or _is_read_by_caller(block))
 
 
 def _blocks(core: Core, request: Request) -> Iterator[Block]:
@@ -90,8 +105,10 @@ def _encloses_caller(block: Block) -> bool:
 
 def _is_read_by_caller(block: Block) -> bool:
     """Whether code that has started the block's generator has moved on to this call. A pool's loop does not move on:
-    it calls all work from one instruction.
+    it calls all work from one instruction. A dropped generator is about to release its lock.
     """
+    if not all(reference() for reference in block.start.async_generators):
+        return False
     readers = block.start.readers
     has_moved_on = any(readers.get(frame, at) != at for frame, at in stack().items())
     return has_moved_on and block.start.owner.includes(Owner.current())

@@ -142,7 +142,7 @@ class Locks:
         self._leases = leases
         self._cluster = watches.cluster
         self._local_queues = LocalQueues(watches)
-        self._permits = Permits(self._cluster)
+        self.permits = Permits(self._cluster)
         # A program may drop its handle and still hold the lock. The watch of the claim then keeps it, and its local queue.
         self._local_queues_in_use: weakref.WeakKeyDictionary[Claim, LocalQueue] = weakref.WeakKeyDictionary()
 
@@ -277,7 +277,7 @@ class Locks:
                 raise LockLost(request.title, loss)
             if not acquisition.claim:
                 if request.stores_permits:
-                    request = dataclasses.replace(request, permits=await self._permits.stored(request))
+                    request = dataclasses.replace(request, permits=await self.permits.stored(request))
                 lease = (
                     acquisition.session
                     if acquisition.local_queue.take_key()
