@@ -55,10 +55,8 @@ api GET /api/v1/config/shop/expired
 api GET '/v1/kv/config/shop/?recurse&consistent'
 api GET '/v1/kv/config/shop/?keys&consistent'
 api DELETE /api/v1/config/shop
-api POST /api/v1/sessions '{"user":"alice","data":{"cart":1},"idle":"1h"}'
 api GET '/api/v1/sessions?user=nobody'
 api DELETE '/api/v1/sessions?user=nobody'
-api GET /api/v1/session/check # fails
 tenure lease grant 1h --id 0xa1 --holder ann --on locks/a && tenure lease grant 1h --id 0xa2 --holder bob --on locks/a # setup
 api GET /api/v1/summary # shape
 api GET '/api/v1/leases?limit=1'
@@ -136,5 +134,7 @@ stop agent
 # Another agent, because `leave` stops it.
 spawn leaver tenure agent --listen "127.0.0.1:$PORT9" --dns off --state-dir leaver --node b # setup
 await api GET /health # setup
+api POST /api/v1/sessions '{"user":"alice","data":{"cart":1},"idle":"1h"}'
+api GET /api/v1/session/check # fails
 api PUT /v1/agent/reload
 api PUT /v1/agent/leave
