@@ -18,10 +18,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.PriorityQueue;
 import java.util.Set;
 import java.util.SortedMap;
 import java.util.SortedSet;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.PriorityBlockingQueue;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
@@ -96,6 +98,10 @@ final class Difference {
     private static @Nullable Object comparator(Object container) {
         if (container instanceof SortedMap) {
             return ((SortedMap<?, ?>) container).comparator();
+        } else if (container instanceof PriorityQueue) {
+            return ((PriorityQueue<?>) container).comparator();
+        } else if (container instanceof PriorityBlockingQueue) {
+            return ((PriorityBlockingQueue<?>) container).comparator();
         }
         return container instanceof SortedSet ? ((SortedSet<?>) container).comparator() : null;
     }

@@ -4,7 +4,6 @@ import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
 import com.google.gson.JsonParseException;
 import com.google.gson.Strictness;
-import com.google.gson.ToNumberPolicy;
 import com.google.gson.reflect.TypeToken;
 import com.google.protobuf.ByteString;
 import io.tenure.internal.runtime.Arguments;
@@ -14,9 +13,8 @@ import org.jspecify.annotations.Nullable;
 
 /** Converts one type to JSON and back. Each codec has its own Gson, whose cache would otherwise keep the program's classes loaded. */
 final class JsonCodec<V> implements Codec<V> {
-    private final Gson gson = JsonTypes.register(new GsonBuilder())
+    private final Gson gson = JsonNumbers.register(JsonTypes.register(new GsonBuilder()))
             .setStrictness(Strictness.STRICT)
-            .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
             .enableComplexMapKeySerialization()
             .serializeNulls()
             .disableHtmlEscaping()

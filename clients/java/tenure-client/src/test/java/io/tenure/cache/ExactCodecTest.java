@@ -13,8 +13,10 @@ import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.PriorityQueue;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.concurrent.PriorityBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
@@ -45,6 +47,8 @@ class ExactCodecTest {
         Page page;
         Cart parent;
         int[] counts;
+        PriorityQueue<String> queue;
+        PriorityBlockingQueue<String> blockingQueue;
     }
 
     static class Action implements Runnable {
@@ -88,12 +92,38 @@ class ExactCodecTest {
         assertRefused("value.extra{}.value", cart -> cart.extra = Collections.singletonMap("a", new BigDecimal("1.10")));
         assertRefused("value.extra{}.key", cart -> cart.extra = Collections.singletonMap(1L, "a"));
         assertRefused("comparator", cart -> cart.tags = new TreeSet<>(String.CASE_INSENSITIVE_ORDER));
+        assertRefused("comparator", cart -> cart.queue = new PriorityQueue<>(String.CASE_INSENSITIVE_ORDER));
+        assertRefused("comparator", cart -> cart.blockingQueue = new PriorityBlockingQueue<>(1, String.CASE_INSENSITIVE_ORDER));
         assertRefused("value.time", cart -> cart.time = Timestamp.from(Instant.ofEpochSecond(1, 1)));
         assertRefused("value.parent", cart -> cart.parent = cart);
         assertRefused("value.page.total", cart -> {
             cart.page = new Page();
             cart.page.total = 3;
         });
+    }
+
+    @Test
+    void aStoredNumberIsReadExactlyOrRefused() {
+        assertThat(read(Byte.class, "-128")).isEqualTo(Byte.MIN_VALUE);
+        assertThat(read(Long.class, "9007199254740993.0")).isEqualTo(9007199254740993L);
+        assertThat(read(Object.class, "[1,1.0,-0.0,0.10000000000000001,100000000000000000000,5e-324]"))
+                .isEqualTo(Arrays.<Object>asList(1L, 1.0, -0.0, 0.1, 1e20, Double.MIN_VALUE));
+        assertUnreadable(byte.class, "200");
+        assertUnreadable(Short.class, "40000");
+        assertUnreadable(int.class, "1.00000000000000000001");
+        assertUnreadable(long.class, "9223372036854775808");
+        assertUnreadable(long.class, "1e999999999");
+        for (String number : Arrays.asList("12345678901234567890123", "9007199254740993.0", "1e999", "1e-999")) {
+            assertUnreadable(Object.class, number);
+        }
+    }
+
+    private static <T> T read(Class<T> type, String json) {
+        return Codec.exact(type).decode(Codec.text().encode(json));
+    }
+
+    private static void assertUnreadable(Class<?> type, String json) {
+        assertThatThrownBy(() -> read(type, json)).isInstanceOf(CodecException.class);
     }
 
     @Test

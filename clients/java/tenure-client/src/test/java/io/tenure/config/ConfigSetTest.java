@@ -19,6 +19,8 @@ import io.tenure.support.SharedServer;
 import io.tenure.support.Waiting;
 import io.tenure.testing.TenureServer;
 import java.io.IOException;
+import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -53,6 +55,15 @@ class ConfigSetTest extends SharedServer {
         assertThat(config.getLong("missing", 7)).isEqualTo(7);
         assertThatThrownBy(() -> config.getInt("ratio", 0)).isInstanceOf(InvalidConfigException.class).hasMessageContaining("ratio");
         assertThatThrownBy(() -> config.getBoolean("port", true)).isInstanceOf(InvalidConfigException.class);
+    }
+
+    @Test
+    void refusesANumberThatItCannotStoreExactly() {
+        ConfigSet set = tenure.config("numbers");
+        assertInvalid(() -> set.put("a", new BigInteger("123456789012345678901234567890")), "as a string");
+        assertInvalid(() -> set.put("a", new BigDecimal("0.1234567890123456789012")), "as a string");
+        set.put("a", new BigDecimal("19.90"));
+        assertThat(set.read().items()).containsEntry("a", 19.9);
     }
 
     @Test

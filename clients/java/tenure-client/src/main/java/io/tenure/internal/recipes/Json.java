@@ -159,7 +159,9 @@ public final class Json {
         } else if (value instanceof Boolean) {
             return new JsonPrimitive((Boolean) value);
         } else if (value instanceof Number) {
-            return number(value.toString(), value instanceof BigDecimal || value instanceof BigInteger);
+            JsonPrimitive number = number(value.toString(), value instanceof BigDecimal || value instanceof BigInteger);
+            Arguments.require(number.isNumber(), "a number has more digits than 64 bits can hold; store it as a string");
+            return number;
         }
         Arguments.require(depthMax > 0, "the value is nested too deeply, or contains itself");
         if (value instanceof Collection) {
