@@ -109,6 +109,24 @@ class CacheTest extends SharedServer {
     }
 
     @Test
+    void comparesAllKeysOfASmallCopyIfTheHistoryIdIsTheSame() {
+        try (TenureServer first = TenureServer.start(); TenureServer second = TenureServer.start();
+                Proxy proxy = Proxy.to(first.endpoint()); Tenure client = Tenure.builder().endpoints(proxy.endpoint()).build()) {
+            first.run("put", "data/a", "first");
+            second.run("put", "data/a", "second");
+            first.run("put", "data/newest", "same");
+            second.run("put", "data/newest", "same");
+            // A server on an old copy of its directory has the same ID. This matches the field with its tag and length.
+            proxy.filterResponses((connection, data) -> data.replaceAll("(B\\x10)[0-9a-f]{16}", "$1aaaaaaaaaaaaaaaa"));
+            Cache cache = client.cache("data/", HOUR);
+            assertThat(cache.get("data/a").text()).isEqualTo("first");
+            proxy.redirect(second.endpoint());
+            proxy.cut();
+            eventually(() -> assertThat(cache.get("data/a").text()).isEqualTo("second"));
+        }
+    }
+
+    @Test
     void keepsTheKeysThatAreUsedWithinItsLimits() {
         IntStream.range(0, 10).forEach(i -> other.put("limit/" + i, new byte[400]));
         other.put("limit/large", new byte[2000]);

@@ -11,6 +11,7 @@ import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.leases.Core;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.HashSet;
 import java.util.List;
 import java.util.NavigableMap;
 import java.util.concurrent.CompletableFuture;
@@ -21,6 +22,9 @@ import org.jspecify.annotations.Nullable;
 
 /** The content of a cache that keeps all keys of its prefix in memory. */
 final class WholeCopy implements Copy {
+    /** A copy up to this size is compared completely when its watch resumes. Of a larger one, only the count and the newest key are. */
+    private static final int COMPARED_BYTES_MAX = 64 << 10;
+
     private final Core core;
     private final KeyRange all;
     /** Hides transactions that are half applied. Readers are only optimistic, so the loop never waits for it. */
@@ -113,19 +117,27 @@ final class WholeCopy implements Copy {
         boolean isResumed = wasWatched;
         wasWatched = true;
         if (historyId.isEmpty()) {
-            return isResumed ? completedFuture(false) : hasSameNewestKey(revision);
+            return isResumed ? completedFuture(false) : hasSameKeys(revision);
         }
         String own = historyId;
-        return hasSameNewestKey(revision).thenCombine(core.store.historyId(), (isSame, current) -> isSame && current.equals(own));
+        return hasSameKeys(revision).thenCombine(core.store.historyId(), (isSame, current) -> isSame && current.equals(own));
     }
 
-    /** A server that runs on an old copy of its directory keeps its history ID. So this compares the count and the newest key. */
-    private CompletableFuture<Boolean> hasSameNewestKey(long revision) {
+    /** A server that runs on an old copy of its directory keeps its history ID. So this compares the keys too. */
+    private CompletableFuture<Boolean> hasSameKeys(long revision) {
         List<KeyValue> own = find(all);
-        RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(1)
+        RangeRequest.Builder newest = all.range().setRevision(revision).setLimit(isSmall(own) ? own.size() + 1 : 1)
                 .setSortTarget(RangeRequest.SortTarget.MOD).setSortOrder(RangeRequest.SortOrder.DESCEND);
         return core.store.read(newest).thenCompose(
-                found -> core.loop.offload(() -> found.getCount() == own.size() && own.containsAll(found.getKvsList())));
+                found -> core.loop.offload(() -> found.getCount() == own.size() && new HashSet<>(own).containsAll(found.getKvsList())));
+    }
+
+    private static boolean isSmall(List<KeyValue> kvs) {
+        long bytes = 0;
+        for (int i = 0; i < kvs.size() && bytes <= COMPARED_BYTES_MAX; i++) {
+            bytes += kvs.get(i).getSerializedSize();
+        }
+        return bytes <= COMPARED_BYTES_MAX;
     }
 
     @Override
