@@ -21,6 +21,7 @@ import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.leases.LeaseCalls;
 import io.tenure.internal.leases.LeaseFeed;
 import io.tenure.internal.leases.LeaseView;
+import io.tenure.internal.locks.Handle;
 import io.tenure.internal.locks.LeaseHandle;
 import io.tenure.internal.locks.NamedElection;
 import io.tenure.internal.locks.NamedLock;
@@ -40,9 +41,11 @@ import io.tenure.v1.State;
 import io.tenure.web.WebSessions;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
@@ -78,9 +81,19 @@ final class Client implements Tenure, StopsWork {
     }
 
     @Override
+    public Lease grant(LeaseSpec spec) {
+        return Handle.ofBlockingCall(Tenure.super.grant(spec));
+    }
+
+    @Override
     public CompletableFuture<Lease> grantAsync(LeaseSpec spec) {
         GrantSpec grantSpec = heldGrantSpec(spec);
-        return loop.submit(cancelled -> core.grants.grant(grantSpec).thenApply(this::handle), Client::discard);
+        return submitGrant(cancelled -> core.grants.grant(grantSpec).thenApply(this::handle));
+    }
+
+    @Override
+    public Lease grantWhenFree(LeaseSpec spec, Duration timeout) throws InterruptedException {
+        return Handle.ofBlockingCall(Tenure.super.grantWhenFree(spec, timeout));
     }
 
     @Override
@@ -88,15 +101,29 @@ final class Client implements Tenure, StopsWork {
         Arguments.require(!grantSpec(spec).request.getResource().isEmpty(), "the lease has no resource to wait for; use grant");
         long nanos = Arguments.nanos("timeout", timeout);
         GrantSpec grantSpec = grantSpec(nanos == 0 ? spec : spec.queued());
-        return loop.submit(cancelled -> LeaseHandle.grantWhenFree(core, grantSpec, nanos, cancelled), Client::discard);
+        return submitGrant(cancelled -> LeaseHandle.grantWhenFree(core, grantSpec, nanos, cancelled));
+    }
+
+    private CompletableFuture<Lease> submitGrant(Function<CompletableFuture<Void>, CompletableFuture<Lease>> grant) {
+        Thread caller = Thread.currentThread();
+        return loop.submit(
+                cancelled -> grant.apply(cancelled).thenApply(lease -> handTo(caller, Collections.singletonList(lease)).get(0)),
+                Client::discard);
+    }
+
+    @Override
+    public List<Lease> grantAll(List<LeaseSpec> specs) {
+        return Tenure.super.grantAll(specs).stream().map(Handle::ofBlockingCall).collect(Collectors.toList());
     }
 
     @Override
     public CompletableFuture<List<Lease>> grantAllAsync(List<LeaseSpec> specs) {
         checkBatch(Arguments.present("list", specs).size());
         List<GrantSpec> grantSpecs = specs.stream().map(Client::heldGrantSpec).collect(Collectors.toList());
+        Thread caller = Thread.currentThread();
         return loop.submit(
-                cancelled -> core.grants.grant(grantSpecs).thenApply(all -> all.stream().map(this::handle).collect(Collectors.toList())),
+                cancelled -> core.grants.grant(grantSpecs)
+                        .thenApply(all -> handTo(caller, all.stream().map(this::handle).collect(Collectors.toList()))),
                 leases -> leases.forEach(Client::discard));
     }
 
@@ -133,6 +160,16 @@ final class Client implements Tenure, StopsWork {
 
     private Lease handle(HeldLease lease) {
         return new LeaseHandle(core, lease);
+    }
+
+    private static List<Lease> handTo(Thread caller, List<Lease> leases) {
+        try {
+            leases.forEach(lease -> ((LeaseHandle) lease).handTo(caller));
+            return leases;
+        } catch (ClosedException e) {
+            leases.forEach(Client::discard);
+            throw e;
+        }
     }
 
     private static void discard(Lease lease) {

@@ -62,8 +62,8 @@ public interface DistributedLock {
     }
 
     /**
-     * Like {@link #acquire()}, without blocking. To stop waiting, cancel this future, or call {@code orTimeout} on it. A timeout of
-     * {@code get} cancels it too.
+     * Like {@link #acquire()}, without blocking. To stop waiting, cancel this future, or call {@code orTimeout} on it. A timeout or an
+     * interrupt of its {@code get} cancels it too. The {@code get} of a dependent stage does not.
      *
      * <p>On Java 9 and later, the call also stops if all stages that directly depend on it end first. But if a stage times out between the
      * acquisition and its own start, nobody closes the lock. So prefer {@link #acquireAsync(Duration)}.

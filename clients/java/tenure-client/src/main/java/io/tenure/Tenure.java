@@ -54,10 +54,12 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discover
     /**
      * Stops the work that the library runs, and releases all locks and leases. Without this call, others must wait for the TTL.
      *
-     * <p>It first interrupts leader loops and annotated methods. It waits for them, and for the release of the locks that other threads
-     * have acquired, for at most the {@linkplain TenureBuilder#closeTimeout close timeout}. The client still works during that time. It
-     * never waits for its own caller. It then reports all locks and leases as lost, releases them within the request timeout, and ends the
-     * threads. A lock whose work still runs is not released, but expires.
+     * <p>It first interrupts leader loops and annotated methods. It waits for them, and for the release of locks and of leases on
+     * resources, for at most the {@linkplain TenureBuilder#closeTimeout close timeout}. The client still works during that time. It then
+     * reports all locks and leases as lost, releases them within the request timeout, and ends the threads. A lock whose work still runs is
+     * not released, but expires.
+     *
+     * <p>It does not wait for what its caller has acquired with a blocking call, unless a handle from {@link HeldLock#reenter} is open.
      */
     @Override
     void close();

@@ -5,6 +5,8 @@ import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static java.time.Duration.ofMillis;
 import static java.time.Duration.ofSeconds;
+import static java.util.Arrays.asList;
+import static java.util.Collections.singletonList;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
@@ -78,6 +80,96 @@ class RunningWorkTest extends ServerFixture {
         HeldLock held = Background.start(() -> client.lock(name).acquire()).join();
         client.close();
         assertThat(claims()).extracting(KeyValue::createRevision).containsExactly(held.token());
+    }
+
+    @Test
+    void whatTheClosingThreadHasOnlyAskedForIsLeftToExpire() throws Exception {
+        Tenure client = client(settings().closeTimeout(ofMillis(50)));
+        resultOf(client.lock(name + "/async").acquireAsync());
+        resultOf(client.election(name + "/campaign").campaignAsync("a"));
+        try (HeldLock held = client.lock(name + "/reentered").acquire()) {
+            held.reenter();
+        }
+        client.close();
+        assertThat(claims()).hasSize(3);
+    }
+
+    @Test
+    void whatTheClosingThreadHasAcquiredItselfIsReleased() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        client.lock(name + "/a").acquire().reenter().close();
+        client.lock(name + "/b").acquire(LONG);
+        client.lock(name + "/c").tryAcquire();
+        client.lock(name + "/d").tryAcquire(LONG);
+        client.lock(name + "/e").asJavaLock().lock();
+        client.election(name + "/f").campaign("a");
+        client.grant(resource("/g"));
+        client.grantWhenFree(resource("/h"), LONG);
+        client.grantAll(singletonList(resource("/i")));
+        assertThat(claims()).hasSize(9);
+        client.close();
+        assertThat(ownLeases()).isEmpty();
+    }
+
+    @Test
+    void theResourcesOfOtherThreadsAreLeftToExpire() throws Exception {
+        Tenure client = client(settings().closeTimeout(ofMillis(50)));
+        Background.start(() -> client.grant(resource("/a"))).join();
+        Background.start(() -> client.grantWhenFree(resource("/b"), LONG)).join();
+        Background.start(() -> client.grantAll(asList(resource("/c"), LeaseSpec.ttl(LONG)))).join();
+        resultOf(client.grantAsync(resource("/d")));
+        client.close();
+        assertThat(claims()).hasSize(4);
+        assertThat(ownLeases()).hasSize(4);
+    }
+
+    @Test
+    void closeWaitsForTheResourceOfAnotherThread() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        Lease lease = Background.start(() -> client.grant(resource(""))).join();
+        Background<?> closing = Background.start(() -> {
+            client.close();
+            return true;
+        });
+        eventually(() -> assertThatThrownBy(() -> client.grant(resource("-new")).close()).isInstanceOf(ClosedException.class));
+        lease.txn().put(name, "saved").commit();
+        lease.close();
+        closing.join();
+        assertThat(ownLeases()).isEmpty();
+    }
+
+    private LeaseSpec resource(String suffix) {
+        return LeaseSpec.ttl(LONG).resource(name + suffix);
+    }
+
+    @Test
+    void anInterruptOfGetGivesThePlaceInTheQueueUp() throws Exception {
+        other.lock(name).acquire();
+        CompletableFuture<HeldLock> timed = tenure.lock(name).acquireAsync();
+        awaitClaims(2);
+        Thread.currentThread().interrupt();
+        assertThatThrownBy(() -> timed.get(1, TimeUnit.HOURS)).isInstanceOf(InterruptedException.class);
+        awaitClaims(1);
+
+        CompletableFuture<HeldLock> untimed = tenure.lock(name).acquireAsync();
+        awaitClaims(2);
+        Thread.currentThread().interrupt();
+        assertThatThrownBy(untimed::get).isInstanceOf(InterruptedException.class);
+        awaitClaims(1);
+    }
+
+    @Test
+    void aLeaderMayNotWaitForItsOwnLock() throws Exception {
+        DistributedLock own = tenure.lock(name);
+        tenure.election(name).lead("a", leadership -> {
+            assertFails(IllegalMonitorStateException.class, "wait for itself", own::acquire);
+            assertFails(IllegalMonitorStateException.class, "wait for itself", own.asJavaLock()::lock);
+            assertFails(IllegalMonitorStateException.class, "wait for itself", own.asJavaLock()::lockInterruptibly);
+            assertFails(IllegalMonitorStateException.class, "wait for itself", () -> tenure.election(name).campaign("b"));
+            tenure.lock(name + "-other").acquire().close();
+            leadership.close();
+            own.acquire().close();
+        });
     }
 
     @Test

@@ -216,6 +216,8 @@ public final class Grants {
             lease.hold.lose(Loss.Kind.CLIENT_CLOSED);
             if (!lease.hold.expiresAtClose() && (lease.parent == null || lease.parent.hold.expiresAtClose())) {
                 release(lease, "");
+            } else if (lease.hold.expiresAtClose() && lease.token != 0) {
+                loop.log.warn("letting lease " + Long.toHexString(lease.id) + " expire: its work still runs");
             }
         }
         return Futures.all(inProgress).handle((done, error) -> revoker.drained()).thenCompose(Function.identity());

@@ -63,7 +63,7 @@ public final class RunningWork {
         }
     }
 
-    /** Registers a lock that a thread has acquired. While the client closes, only threads with running work may acquire more. */
+    /** Registers a lock or a lease on a resource. While the client closes, only threads with running work may acquire more. */
     public Subscription addHolder(Hold lock, HeldLease lease, Thread thread) {
         Entry holder = new Entry(thread, lock, lease, false, () -> {});
         mutex.lock();
@@ -146,11 +146,11 @@ public final class RunningWork {
         }
     }
 
-    /** The locks that the caller of close has acquired itself are released. */
+    /** The locks that the caller of close has acquired and kept for itself are released. */
     private void forgetOwnHolders() {
         Set<Thread> callers = holders.stream().map(holder -> holder.thread).distinct()
                 .filter(thread -> thread.equals(Thread.currentThread()) || isExiting(thread)).collect(Collectors.toSet());
-        holders.removeIf(holder -> callers.contains(holder.thread));
+        holders.removeIf(holder -> callers.contains(holder.thread) && holder.lock.staysWithCaller());
         holders.stream().filter(holder -> holder.lock.equals(CALLBACK_SOURCE.get())).forEach(holder -> holder.isAwaited = false);
     }
 

@@ -10,6 +10,7 @@ import io.tenure.internal.keys.TxnBuilder;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.Hold;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Loop;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
@@ -17,7 +18,7 @@ import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 
 /** What the handles for leases and locks have in common. Any thread may use a handle. */
-abstract class Handle implements Held {
+public abstract class Handle implements Held {
     final Loop loop;
     final Hold hold;
     /** Runs the callbacks of the program for this hold. */
@@ -27,6 +28,15 @@ abstract class Handle implements Held {
         loop = core.loop;
         alarms = task -> core.loop.alarms().execute(() -> core.work.runCallback(hold, task));
         this.hold = hold;
+    }
+
+    /** Marks the result of a blocking call. If its thread closes the client, that does not wait for it. */
+    public static <T extends Held> T ofBlockingCall(T held) {
+        // A task that re-enters several acquisitions gets a CombinedLock.
+        if (held instanceof Handle) {
+            ((Handle) held).hold.noteBlockingCall();
+        }
+        return held;
     }
 
     /** Says whether only this handle was given up, while others still have the hold. */
@@ -67,7 +77,16 @@ abstract class Handle implements Held {
 
     @Override
     public Subscription onLost(Consumer<? super Loss> callback) {
-        return hold.onLost(alarms, Arguments.present("callback", callback));
+        return hold.onLost(this::runAfterLog, Arguments.present("callback", callback));
+    }
+
+    /** The callback may end the JVM, so the message about the loss must be written first. */
+    private void runAfterLog(Runnable callback) {
+        long lostAt = Clock.now();
+        alarms.execute(() -> {
+            loop.log.flush(lostAt);
+            callback.run();
+        });
     }
 
     @Override

@@ -40,11 +40,13 @@ final class JavaLock implements ThreadLock {
 
     @Override
     public void lock() {
+        TermThread.refuseOwnLock(sessions, spec);
         lockWithin(Clock.FOREVER);
     }
 
     @Override
     public void lockInterruptibly() throws InterruptedException {
+        TermThread.refuseOwnLock(sessions, spec);
         lockInterruptiblyWithin(Clock.FOREVER);
     }
 
@@ -125,7 +127,7 @@ final class JavaLock implements ThreadLock {
 
     private void enter(List<OwnedLock> parts, Optional<LockHandle> rest) {
         try {
-            OwnedLock added = rest.isPresent() ? new OwnedLock(rest.get()) : null;
+            OwnedLock added = rest.isPresent() ? new OwnedLock(Handle.ofBlockingCall(rest.get())) : null;
             if (added != null) {
                 parts.add(added);
             }

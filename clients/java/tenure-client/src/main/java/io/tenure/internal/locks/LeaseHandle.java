@@ -8,6 +8,7 @@ import io.tenure.Election;
 import io.tenure.Lease;
 import io.tenure.LeaseInfo;
 import io.tenure.Loss;
+import io.tenure.Subscription;
 import io.tenure.TenureException;
 import io.tenure.UnsupportedException;
 import io.tenure.etcd.TxnRequest;
@@ -36,6 +37,8 @@ public final class LeaseHandle extends Handle implements Lease {
     private final CompletableFuture<Lease> recovered;
     /** Is shared with the handles of later recoveries. */
     private final AtomicBoolean isWanted;
+    /** Makes a closing client wait for the holder of the resource. */
+    private volatile Subscription holder = () -> {};
 
     public LeaseHandle(Core core, HeldLease lease) {
         this(new Session(core, lease), new AtomicBoolean(true));
@@ -78,6 +81,19 @@ public final class LeaseHandle extends Handle implements Lease {
             return new Wait(requireNonNull(handle.claim), acquireTimeout, false).fromNow().thenApply(holds -> handle);
         }), result);
         return result;
+    }
+
+    /** Gives the lease to the thread that has asked for it. With a resource, it counts as a lock, so a closing client may refuse. */
+    public void handTo(Thread thread) {
+        if (claim != null) {
+            holder = core.work.addHolder(hold, lease, thread);
+            hold.ended.thenRun(() -> {
+                // A revocation must start before the client goes on closing.
+                if (isWanted.get()) {
+                    holder.close();
+                }
+            });
+        }
     }
 
     @Override
@@ -161,7 +177,10 @@ public final class LeaseHandle extends Handle implements Lease {
         }
         // Unlike a submitted operation, this also runs if the client is closed right after this call.
         CompletableFuture<Void> released = new CompletableFuture<>();
-        loop.execute(() -> Futures.forward(core.grants.release(lease, reason), released));
+        loop.execute(() -> {
+            Futures.forward(core.grants.release(lease, reason), released);
+            holder.close();
+        });
         return loop.submit(() -> released);
     }
 

@@ -25,18 +25,20 @@ class LockHandle extends Handle implements HeldLock {
 
     /** Counts the open handles of the acquisition. */
     private final AtomicInteger handleCount;
+    private final boolean isReentry;
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final Queue<Subscription> interrupters = new ConcurrentLinkedQueue<>();
     private final Queue<Subscription> coveredWork = new ConcurrentLinkedQueue<>();
 
     LockHandle(Acquisition acquisition) {
-        this(acquisition, new AtomicInteger(1));
+        this(acquisition, new AtomicInteger(1), false);
     }
 
-    private LockHandle(Acquisition acquisition, AtomicInteger handleCount) {
+    private LockHandle(Acquisition acquisition, AtomicInteger handleCount, boolean isReentry) {
         super(acquisition.core, acquisition.hold);
         this.acquisition = acquisition;
         this.handleCount = handleCount;
+        this.isReentry = isReentry;
     }
 
     /** Releases a lock that its caller will never see. */
@@ -83,7 +85,8 @@ class LockHandle extends Handle implements HeldLock {
         if (handleCount.getAndUpdate(count -> count == 0 ? 0 : count + 1) == 0) {
             throw hold.errorOf(Loss.Kind.RELEASED);
         }
-        return new LockHandle(acquisition, handleCount);
+        hold.reentryCount.incrementAndGet();
+        return new LockHandle(acquisition, handleCount, true);
     }
 
     @Override
@@ -154,6 +157,9 @@ class LockHandle extends Handle implements HeldLock {
         interrupters.forEach(Subscription::close);
         if (isClosed.getAndSet(true)) {
             return Futures.done();
+        }
+        if (isReentry) {
+            hold.reentryCount.decrementAndGet();
         }
         boolean isHeld = hold.isHeld();
         if (handleCount.decrementAndGet() > 0) {

@@ -35,6 +35,12 @@ public final class NamedElection implements Election {
     }
 
     @Override
+    public Leadership campaign(String value) throws InterruptedException {
+        TermThread.refuseOwnLock(sessions, new LockSpec(name, ByteString.EMPTY));
+        return Handle.ofBlockingCall(Election.super.campaign(value));
+    }
+
+    @Override
     public CompletableFuture<Leadership> campaignAsync(String value) {
         LockSpec spec = new LockSpec(name, Arguments.claimValue(value));
         Thread caller = Thread.currentThread();
@@ -69,7 +75,7 @@ public final class NamedElection implements Election {
     /** Runs one term. Returns whether the work has ended by itself. */
     private static boolean serve(LeadershipHandle leadership, Work work, BooleanSupplier mustEnd) throws InterruptedException {
         try {
-            return TermThread.run(() -> runUntilStopped(leadership, work, mustEnd));
+            return TermThread.run(leadership, () -> runUntilStopped(leadership, work, mustEnd));
         } finally {
             resign(leadership);
         }

@@ -61,6 +61,29 @@ public final class NamedLock implements DistributedLock {
     }
 
     @Override
+    public HeldLock acquire() throws InterruptedException {
+        TermThread.refuseOwnLock(sessions, spec);
+        return Handle.ofBlockingCall(DistributedLock.super.acquire());
+    }
+
+    @Override
+    public HeldLock acquire(Duration timeout) throws InterruptedException {
+        return Handle.ofBlockingCall(DistributedLock.super.acquire(timeout));
+    }
+
+    @Override
+    public @Nullable HeldLock tryAcquire() {
+        HeldLock held = DistributedLock.super.tryAcquire();
+        return held == null ? null : Handle.ofBlockingCall(held);
+    }
+
+    @Override
+    public @Nullable HeldLock tryAcquire(Duration timeout) throws InterruptedException {
+        HeldLock held = DistributedLock.super.tryAcquire(timeout);
+        return held == null ? null : Handle.ofBlockingCall(held);
+    }
+
+    @Override
     public CompletableFuture<HeldLock> acquireAsync() {
         return acquireAsync(Duration.ofNanos(Clock.FOREVER));
     }

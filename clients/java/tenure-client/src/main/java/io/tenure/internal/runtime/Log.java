@@ -1,5 +1,6 @@
 package io.tenure.internal.runtime;
 
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -16,6 +17,8 @@ public final class Log {
     /** Further messages are dropped while a handler blocks. */
     private static final int BACKLOG_MAX = 10_000;
     private static final int MESSAGE_ROOM_BYTES = 128 << 10;
+    /** A handler that blocks must not delay the program for long. The first message of a busy JVM can need much of this time. */
+    private static final long FLUSH_WAIT_MAX = 500 * Clock.MILLISECOND;
 
     static {
         // Netty warns if the machine has no such address, but uses it only to name connections.
@@ -27,6 +30,8 @@ public final class Log {
     }
 
     private final ThreadPoolExecutor writer;
+    /** Opens when the latest message is written. */
+    private volatile CountDownLatch latest = new CountDownLatch(0);
 
     Log(ThreadFactory threads) {
         writer = new ThreadPoolExecutor(
@@ -65,10 +70,51 @@ public final class Log {
     private void write(Level level, String message) {
         try {
             if (LOGGER.isLoggable(level)) {
-                writer.execute(() -> LOGGER.logp(level, LOGGER.getName(), null, message));
+                CountDownLatch written = new CountDownLatch(1);
+                writer.execute(() -> {
+                    try {
+                        publish(level, message);
+                    } finally {
+                        written.countDown();
+                    }
+                });
+                latest = written;
             }
         } catch (OutOfMemoryError e) {
             // The message is less important than the rest of the caller's task.
+        }
+    }
+
+    private static void publish(Level level, String message) {
+        LOGGER.logp(level, LOGGER.getName(), null, message);
+        // java.util.logging removes all handlers in its own shutdown hook, while the program's hook may still close the client.
+        boolean lacksHandlers = LOGGER.getHandlers().length == 0 && Logger.getLogger("").getHandlers().length == 0;
+        if (level.equals(Level.WARNING) && lacksHandlers && isShuttingDown()) {
+            System.err.println("WARNING " + LOGGER.getName() + ": " + message);
+        }
+    }
+
+    private static boolean isShuttingDown() {
+        try {
+            Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
+            return false;
+        } catch (IllegalStateException e) {
+            return true;
+        }
+    }
+
+    /** Waits until the messages so far are written, but only until shortly after {@code since}. The loop must not call it. */
+    public void flush(long since) {
+        boolean wasInterrupted = Thread.interrupted();
+        try {
+            boolean unused = latest.await(since + FLUSH_WAIT_MAX - Clock.now(), TimeUnit.NANOSECONDS);
+        } catch (InterruptedException e) {
+            wasInterrupted = true;
+        } catch (OutOfMemoryError e) {
+            // The messages are less important than the rest of the caller's task.
+        }
+        if (wasInterrupted) {
+            Thread.currentThread().interrupt();
         }
     }
 

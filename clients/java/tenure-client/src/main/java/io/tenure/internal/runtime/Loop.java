@@ -252,6 +252,7 @@ public final class Loop implements Executor {
         if (!netty.inEventLoop()) {
             // A servlet container closes the class loader next, but Netty still needs classes to close its sockets.
             netty.terminationFuture().awaitUninterruptibly(2, TimeUnit.SECONDS);
+            log.flush(Clock.now());
         }
     }
 

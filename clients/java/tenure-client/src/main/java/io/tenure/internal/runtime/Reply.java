@@ -110,7 +110,25 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
         return this;
     }
 
-    /** After a timeout, the caller would never close what the call acquires. */
+    @Override
+    public T get() throws InterruptedException, ExecutionException {
+        try {
+            return super.get();
+        } catch (InterruptedException e) {
+            return cancelOrGet(e);
+        }
+    }
+
+    /** If it is too late to cancel the call, the caller gets the result, and keeps its interrupt. */
+    private T cancelOrGet(InterruptedException interrupt) throws InterruptedException, ExecutionException {
+        if (stageCount == null || cancel(false)) {
+            throw interrupt;
+        }
+        Thread.currentThread().interrupt();
+        return super.get();
+    }
+
+    /** After a timeout or an interrupt, the caller would never close what the call acquires. */
     @Override
     public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
         try {
@@ -120,6 +138,8 @@ final class Reply<T extends @Nullable Object> extends CompletableFuture<T> {
                 throw e;
             }
             return get();
+        } catch (InterruptedException e) {
+            return cancelOrGet(e);
         }
     }
 
