@@ -77,9 +77,9 @@ def test_an_exception_at_any_point_of_a_block_leaves_nothing_behind(client, kind
     def is_clean():
         feed = client._core.watches._feed
         leases = client.leases(holder=client._core.holder)
-        return (
-            [lease.id for lease in leases] == [session.id] and not leases[0].claims and not (feed and feed._receivers)
-        )
+        known = {session.id, *(idle.id for idle in client._core.locks.idle_sessions._idle.copy())}
+        is_watching = feed and feed._receivers
+        return {lease.id for lease in leases} == known and not any(lease.claims for lease in leases) and not is_watching
 
     for _ in interrupt_at_each_step(locals()[kind.replace(" ", "_")]):
         until(is_clean)

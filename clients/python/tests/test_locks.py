@@ -34,6 +34,49 @@ def test_waiters_get_the_lock_in_order(client):
     assert tokens == sorted(set(tokens))
 
 
+def lease_of(lock):
+    return lock.key.removeprefix(b"a/").decode()
+
+
+def test_a_free_lock_needs_two_requests_after_the_first(client, wiretap, monkeypatch):
+    monkeypatch.setattr("tenure._locks.claim.WATCH_DELAY", TIMEOUT)
+    client.lock("a", ttl=600).release()
+    methods = []
+    wiretap.on_call = lambda tapped: methods.append(tapped.method)
+    client.lock("b", ttl=600).release()
+    assert methods == ["/etcdserverpb.KV/Txn"] * 2
+
+
+def test_a_session_serves_one_lock_at_a_time_and_only_with_its_own_terms(client):
+    def session_of(**options):
+        with client.lock("a", shared=True, **options) as lock:
+            return lease_of(lock)
+
+    first = session_of(ttl=600)
+    assert first not in (session_of(ttl=500), session_of(ttl=600, holder="other"))
+    with client.lock("a", shared=True, ttl=600) as outer:
+        assert lease_of(outer) == first != session_of(ttl=600)
+
+
+def test_a_lock_replaces_an_idle_session_that_was_revoked(client, server):
+    with client.lock("a", ttl=600) as lock:
+        revoked = lease_of(lock)
+    server.cli("lease", "revoke", revoked)
+    with client.lock("a", ttl=600, timeout=0) as lock:
+        assert lease_of(lock) != revoked
+
+
+def test_an_idle_session_is_revoked(client):
+    client.lock("a", ttl=3, holder="idle").release()
+    until(lambda: not client.leases(holder="idle"))
+
+
+def test_the_child_of_a_lock_ends_with_it(client):
+    with client.lock("a", ttl=600) as lock:
+        child = client.grant(tenure.LeaseSpec(600, parent=lock))
+    assert child.wait_lost(TIMEOUT)
+
+
 def test_threads_of_one_session_exclude_each_other(client):
     session = client.session(60)
     client.put("count", "0")

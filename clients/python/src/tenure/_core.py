@@ -165,6 +165,7 @@ class Core:
     def lease_of(self, session: HasLease) -> Lease:
         runner = getattr(session, "_runner", None)
         if runner is self.runner and hasattr(session, "_lease"):
+            self.locks.idle_sessions.forbid(session._lease)
             return session._lease
         if isinstance(runner, Runner) and runner.is_forked:
             runner.check()

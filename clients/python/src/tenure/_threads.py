@@ -435,7 +435,7 @@ class Client(ClientBase, _Closing):
         permits: int | None = None,
         ephemeral: bool = False,
     ) -> Lock:
-        """Like `Session.lock`, with a session of its own that ends with the lock.
+        """Like `Session.lock`, with a session of its own. After the release, a later call may reuse it.
 
         It waits through outages. Without a timeout, it raises `Unavailable` only if this client has never had an answer.
         """

@@ -437,7 +437,7 @@ class Client(ClientBase, _Closing):
         permits: int | None = None,
         ephemeral: bool = False,
     ) -> Opening[Lock]:
-        """Like `Session.lock`, with a session of its own that ends with the lock."""
+        """Like `Session.lock`, with a session of its own. After the release, a later call may reuse it."""
         core, options = self._core, LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
         return _take(core, lambda: options.take(core, name), Lock)
 

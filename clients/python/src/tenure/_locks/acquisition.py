@@ -37,7 +37,8 @@ from ..errors import (
     Unavailable,
 )
 from . import upgrade
-from .claim import Claim, HeldAfterRestore, PassedOver, timed_out, timeout_at
+from .claim import Claim, HeldAfterRestore, PassedOver, is_open, timed_out, timeout_at
+from .idle_sessions import IdleSessions
 from .local_queue import LocalQueue, LocalQueues
 from .permits import Permits
 from .queue import Request
@@ -143,6 +144,7 @@ class Locks:
         self._cluster = watches.cluster
         self._local_queues = LocalQueues(watches)
         self.permits = Permits(self._cluster)
+        self.idle_sessions = IdleSessions(leases)
         # A program may drop its handle and still hold the lock. The watch of the claim then keeps it, and its local queue.
         self._local_queues_in_use: weakref.WeakKeyDictionary[Claim, LocalQueue] = weakref.WeakKeyDictionary()
 
@@ -171,10 +173,11 @@ class Locks:
     async def take_alone(
         self, grant_spec: Callable[[], GrantSpec], request: Request, kind: type[Entry] = Entry
     ) -> Entry:
-        """Takes a lock with a session of its own. It replaces a session that an outage has cost."""
+        """Takes a lock with a session of its own: an idle one, or a new one. It replaces one that an outage has cost."""
         end, answer_by = _limits(request)
         while True:
-            session = await self._open_session(grant_spec, end, answer_by)
+            idle = self.idle_sessions.take(grant_spec()) if kind is Entry else None
+            session = idle or await self._open_session(grant_spec, end, answer_by)
             try:
                 acquisition, claim = await self._acquire(session, request, end, answer_by)
                 break
@@ -183,12 +186,16 @@ class Locks:
                     loss = await self._explain(error.loss, session, None)
                 finally:
                     self._leases.give_up([session])
-                if loss.cause not in (Cause.UNANSWERED, Cause.EXPIRED) or now() >= end:
+                # An idle session may have ended before this call.
+                is_stale = idle and isinstance(error.__cause__, LeaseNotFound)
+                if not is_stale and (loss.cause not in (Cause.UNANSWERED, Cause.EXPIRED) or now() >= end):
                     raise
             except BaseException:
                 self._leases.give_up([session])
                 raise
         acquisition.owns_session = True
+        if kind is Entry:
+            self.idle_sessions.allow(session, grant_spec())
         return kind(acquisition, claim, lambda left: self.take_alone(grant_spec, request.repeated(left)))
 
     async def _open_session(self, grant_spec: Callable[[], GrantSpec], end: float, answer_by: float) -> Lease:
@@ -254,7 +261,7 @@ class Locks:
                     await asyncio.wait([leaving], timeout=self._cluster.timeout if queues_again else ANSWER_TIME_MIN)
                 if isinstance(error, LeaseNotFound):
                     self._leases.renewer.lose([session], Loss(Cause.ENDED))
-                    raise LockLost(request.title, Loss(Cause.ENDED)) from None
+                    raise LockLost(request.title, Loss(Cause.ENDED)) from error
                 if not queues_again:
                     raise
             finally:
@@ -341,7 +348,7 @@ class Locks:
         entry.is_released = True
         entry.end(Loss(Cause.RELEASED))
         acquisition.entries.remove(entry)
-        is_last = not acquisition.entries
+        is_last, is_clean = not acquisition.entries, False
         try:
             if is_last:
                 entry.claim.end(Loss(Cause.RELEASED))
@@ -351,12 +358,15 @@ class Locks:
                     log(logging.WARNING, "cannot release %s yet, trying in the background", entry.request.title)
                 elif not was_lost and not leaving.result():
                     was_lost, entry.ended = True, Loss(Cause.UNCLAIMED)
+                is_clean = leaving.done() and not was_lost and not any(map(is_open, entry.claim.entries))
             elif entry.is_upgrade and not any(other.is_upgrade for other in acquisition.entries):
                 sharing = self._cluster.runner.try_later(upgrade.downgrade(entry.claim, acquisition.upgraded_at))
                 await asyncio.wait([sharing], timeout=self._cluster.timeout)
             loss = await self.explain(entry, acquisition.session) if was_lost else None
         finally:
-            if is_last and acquisition.owns_session:
+            if is_clean and acquisition.owns_session:
+                self.idle_sessions.keep_or_revoke(acquisition.session)
+            elif is_last and acquisition.owns_session:
                 self._leases.give_up([acquisition.session])
             if entry.on_released:
                 entry.on_released(entry)

@@ -29,6 +29,8 @@ type Attempt = asyncio.Task[etcd.TxnResponse]
 
 # A waiter reads its queue at least this often, so that it does not depend on its watch.
 REREAD_INTERVAL = 5.0
+# How long a lock is held before its key is watched. Most are released earlier. The watch starts in the past.
+WATCH_DELAY = 0.01
 
 
 class PassedOver(Exception):
@@ -178,6 +180,7 @@ class Claim(Hold):
         return await self.if_exists([ahead])
 
     async def _watch_key(self, revision: int) -> None:
+        await asyncio.sleep(WATCH_DELAY)
         while not self.loss():
             try:
                 await self._watches.changed([(self.key, b"")], revision)
