@@ -6,7 +6,8 @@ await api GET /health # setup
 api GET /health
 api GET /livez
 api GET /api/v1/agent
-api GET /api/v1/openapi.yaml | grep '^  /'
+api GET /api/v1/openapi.yaml | grep '^  /' | grep -v '^  /api/v1/session[:/]'
+api GET /api/v1/openapi.yaml | grep -c '^  /api/v1/session[:/]'
 api GET /
 api GET /ui/ >/dev/null
 api GET /api/v1/missing # fails
@@ -55,8 +56,6 @@ api GET /api/v1/config/shop/expired
 api GET '/v1/kv/config/shop/?recurse&consistent'
 api GET '/v1/kv/config/shop/?keys&consistent'
 api DELETE /api/v1/config/shop
-api GET '/api/v1/sessions?user=nobody'
-api DELETE '/api/v1/sessions?user=nobody'
 tenure lease grant 1h --id 0xa1 --holder ann --on locks/a && tenure lease grant 1h --id 0xa2 --holder bob --on locks/a # setup
 api GET /api/v1/summary # shape
 api GET '/api/v1/leases?limit=1'
@@ -134,6 +133,8 @@ stop agent
 # Another agent, because `leave` stops it.
 spawn leaver tenure agent --listen "127.0.0.1:$PORT9" --dns off --state-dir leaver --node b # setup
 await api GET /health # setup
+api GET '/api/v1/sessions?user=nobody'
+api DELETE '/api/v1/sessions?user=nobody'
 api POST /api/v1/sessions '{"user":"alice","data":{"cart":1},"idle":"1h"}'
 api GET /api/v1/session/check # fails
 api PUT /v1/agent/reload

@@ -44,7 +44,6 @@ tenure config set vault workers 8x --author ann
 plain tenure config set vault workers 8x --change-type --author ann || true # setup
 plain tenure config set vault password hunter --author ann # setup
 tenure config diff vault
-tenure session create eve
 export TENURE_SESSION_NAMESPACE=shop # setup
 tenure session create alice --data '{"cart":["tea"]}' --idle 1h --lifetime 9h
 token="$(plain tenure session create bob --idle 1h -o name)" # setup
@@ -55,3 +54,5 @@ tenure session ls alice
 tenure session rotate -- "$token"
 tenure session get -- "$token" # fails
 tenure session end --user alice
+unset TENURE_SESSION_NAMESPACE # setup
+tenure session create eve
