@@ -135,6 +135,7 @@ spawn leaver tenure agent --listen "127.0.0.1:$PORT9" --dns off --state-dir leav
 await api GET /health # setup
 api GET '/api/v1/sessions?user=nobody'
 api DELETE '/api/v1/sessions?user=nobody'
+api DELETE /api/v1/sessions/00000000000000000000000000000001 # fails
 api POST /api/v1/sessions '{"user":"alice","data":{"cart":1},"idle":"1h"}'
 api GET /api/v1/session/check # fails
 api PUT /v1/agent/reload
