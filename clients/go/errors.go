@@ -133,6 +133,9 @@ type PermitsError struct {
 }
 
 func (e *PermitsError) Error() string {
+	if e.Permits < 1 {
+		return fmt.Sprintf("tenure: the key %q has other data; choose another name for the semaphore", e.Name)
+	}
 	return fmt.Sprintf("tenure: the semaphore %q has %d permits, not %d; use the same number, or resize it", e.Name, e.Permits, e.Asked)
 }
 

@@ -13,7 +13,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 const (
@@ -47,11 +46,18 @@ func (s *Session) TryAcquireEphemeral(ctx context.Context, name string, permits 
 }
 
 // Resize changes the number of permits of a semaphore. If it decreases, holders keep their permits until they release them.
+// It fails with a [PermitsError] if the key with this name has other data.
 func (c *Client) Resize(ctx context.Context, name string, permits int) error {
 	if err := cmp.Or(checkName(name), checkPermits(permits)); err != nil {
 		return err
 	}
-	_, err := c.Txn(ctx).Then(clientv3.OpPut(name, strconv.Itoa(permits))).Commit()
+	stored, err := c.read(ctx, &pb.RangeRequest{Key: []byte(name)})
+	if err != nil {
+		return err
+	} else if len(stored.Kvs) > 0 && numberIn(stored) < 1 {
+		return &PermitsError{Name: name, Asked: permits}
+	}
+	_, err = c.Put(ctx, name, strconv.Itoa(permits))
 	return err
 }
 

@@ -121,6 +121,14 @@ def test_a_resized_semaphore_accepts_its_earlier_numbers(start, language, name):
     assert program.fails("lock", name=name, permits=5, timeout_ms=300) == "timeout"
 
 
+def test_a_resize_overwrites_no_other_data(servers, start, language, name):
+    servers.put(name, "hello")
+    driver = start(language)
+    driver.open()
+    assert driver.fails("resize", name=name, permits=2) == "invalid"
+    assert servers.get(name) == ("hello", 1)
+
+
 def test_a_resized_semaphore_accepts_its_first_number_after_a_compaction(servers, start, language, name):
     servers.put(name, "1")
     servers.put(name, "2")

@@ -496,10 +496,21 @@ fn failed(failure: Failure, session: &Session) -> LockError {
 
 impl Session {
     /// Changes the number of permits of a semaphore. If it decreases, holders keep their permits until they release them. Fails
-    /// with [`ClientError::Invalid`] if it is 0.
+    /// with [`ClientError::Invalid`] if it is 0, or if the key with this name has other data.
     pub async fn resize(&self, semaphore: impl Into<Bytes>, permits: usize) -> Result<(), ClientError> {
         if permits == 0 {
             return Err(ClientError::Invalid { why: "a semaphore needs at least one permit" });
+        }
+        let semaphore = semaphore.into();
+        if self
+            .client()
+            .stored_permits(&semaphore)
+            .await?
+            .is_some_and(|key| number::<usize>(&key).is_none_or(|old| old == 0))
+        {
+            return Err(ClientError::Invalid {
+                why: "the key with the semaphore's name has other data; choose another name",
+            });
         }
         self.client().put(Put::new(semaphore, permits.to_string())).await.map(drop)
     }

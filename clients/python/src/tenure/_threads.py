@@ -479,7 +479,8 @@ class Client(ClientBase, _Closing):
 
         Callers that pass an earlier number use the new one. An ephemeral semaphore is not affected.
         """
-        self.put(arguments.name(name), str(arguments.number("permits", permits, 1)))
+        key, number = arguments.name(name), arguments.number("permits", permits, 1)
+        self._runner.block(self._core.locks.permits.resize(key, number))
 
     def lead(
         self,

@@ -471,7 +471,8 @@ class Client(ClientBase, _Closing):
 
         Callers that pass an earlier number use the new one. An ephemeral semaphore is not affected.
         """
-        await self.put(arguments.name(name), str(arguments.number("permits", permits, 1)))
+        key, number = arguments.name(name), arguments.number("permits", permits, 1)
+        await self._runner.wait(self._core.locks.permits.resize(key, number))
 
     async def lead(
         self,

@@ -32,13 +32,20 @@ class Permits:
         permits, accepted = number([key]), (name, key.create_revision, asked)
         if permits == asked or (permits and accepted in self._accepted):
             return permits
-        if not permits or not await self._may_have_had(key, asked):
-            found = f"has {permits} permits" if permits else "is also a key with another value"
-            raise InvalidArgument(f"{request.title} {found}, not {asked}. `resize` sets the number.")
+        if not permits:
+            raise _other_data(name)
+        if not await self._may_have_had(key, asked):
+            raise InvalidArgument(f"{request.title} has {permits} permits, not {asked}. `resize` sets the number.")
         if len(self._accepted) >= ACCEPTED_MAX:
             self._accepted.pop()
         self._accepted.add(accepted)
         return permits
+
+    async def resize(self, name: bytes, permits: int) -> None:
+        stored = (await self._cluster.read(etcd.RangeRequest(key=name))).kvs
+        if stored and not number(stored):
+            raise _other_data(name)
+        await self._cluster.write(kv.txn([], [kv.Put(name, str(permits))]))
 
     async def _may_have_had(self, key: etcd.KeyValue, permits: int) -> bool:
         if key.version - 1 > STEPS_MAX:
@@ -54,3 +61,8 @@ class Permits:
                 return True
             key = found[0]
         return False
+
+
+def _other_data(name: bytes) -> InvalidArgument:
+    key = name.decode(errors="replace")
+    return InvalidArgument(f"the key {key!r} has another value. Choose another name for the semaphore.")

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use tenure_client::leases::NewLease;
-use tenure_client::{Client, ClientError, Deadline, Delete, Get, Lock, Put, Txn, claim_key};
+use tenure_client::{
+    Client, ClientError, Deadline, Delete, Get, KeyRange, Lock, Options, Put, Txn, claim_key,
+};
 use tenure_testkit::{TestCluster, eventually, in_time, simulate};
 use tokio::time::{Instant, sleep};
 
@@ -119,5 +121,44 @@ fn a_writer_does_not_take_the_place_of_a_stray_shared_claim_of_its_session() {
         client.put(Put::new(claim_key(b"a", writer.id()), "\0shared").lease(writer.id())).await.unwrap();
         let _held = reader.lock("a").shared().acquire().await.unwrap();
         assert!(writer.lock("a").wait(2 * SECOND).acquire().await.is_err());
+    });
+}
+
+#[test]
+fn a_claim_that_could_not_be_released_does_not_give_its_token_to_the_next_holder() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        cluster.add_user("ann", [KeyRange::prefix("a")]).await;
+        let admin = cluster.admin();
+        let session = cluster.user("ann").session("holder").open().await.unwrap();
+        let lock = session.lock("a").acquire().await.unwrap();
+        let token = lock.token();
+        admin.user_revoke_role("ann", "ann").await.unwrap();
+        assert!(lock.release().await.unwrap_err().is_permission_denied());
+        sleep(SECOND / 10).await;
+        admin.user_grant_role("ann", "ann").await.unwrap();
+        assert!(session.lock("a").acquire().await.unwrap().token() > token);
+    });
+}
+
+#[test]
+fn a_claim_that_a_late_request_creates_is_deleted() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let slow = cluster.followers().await[0];
+        let client = cluster.client_with("a", &[slow, cluster.leader().await], Options::default());
+        let session = client.session("holder").ttl(10 * TTL).open().await.unwrap();
+        cluster.pause(slow);
+        let lock = session.lock("a").acquire().await.unwrap();
+        let key = claim_key(b"a", session.id());
+        lock.release().await.unwrap();
+        cluster.resume(slow);
+        // This is what the first request does if the member applies it now.
+        let admin = cluster.admin();
+        admin.put(Put::new(key.clone(), "").lease(session.id())).await.unwrap();
+        eventually("the claim is gone", async || {
+            admin.get(Get::key(key.clone())).await.unwrap().kvs.is_empty()
+        })
+        .await;
     });
 }

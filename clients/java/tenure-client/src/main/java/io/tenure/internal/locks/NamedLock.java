@@ -8,8 +8,6 @@ import io.tenure.HeldLock;
 import io.tenure.LockTimeoutException;
 import io.tenure.TenureException;
 import io.tenure.ThreadLock;
-import io.tenure.etcd.RequestOp;
-import io.tenure.internal.keys.Ops;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
@@ -135,9 +133,8 @@ public final class NamedLock implements DistributedLock {
     @Override
     public CompletableFuture<Void> resizeAsync(int permits) {
         Arguments.require(!spec.isEphemeral, "an ephemeral semaphore cannot be resized, because it stores no number of permits");
-        ByteString number = Queues.number(spec.permits(permits).permits);
-        RequestOp[] puts = spec.names.stream().map(name -> Ops.put(name, number, 0)).toArray(RequestOp[]::new);
-        return loop.submit(() -> Futures.withoutValue(sessions.core.store.commit(Ops.all(puts))));
+        LockSpec resized = spec.permits(permits);
+        return loop.submit(() -> StoredPermits.resize(sessions.core, resized.names, resized.permits));
     }
 
     @Override

@@ -5,6 +5,7 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 import com.google.protobuf.ByteString;
 import io.tenure.CompactedException;
 import io.tenure.etcd.KeyValue;
+import io.tenure.etcd.RequestOp;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
@@ -48,12 +49,31 @@ final class StoredPermits {
             if (stored == asked) {
                 return completedFuture(stored);
             }
-            return (stored == 0 ? completedFuture(false) : accepts(Ops.found(response, 0).get(0), asked)).thenApply(isAccepted -> {
+            requireNoOtherData(Ops.found(response, 0));
+            return accepts(Ops.found(response, 0).get(0), asked).thenApply(isAccepted -> {
                 Arguments.require(isAccepted, "the semaphore " + Arguments.quote(name) + " has " + stored + " permits, not " + asked
                         + "; use the same number, or resize it");
                 return stored;
             });
         });
+    }
+
+    static CompletableFuture<Void> resize(Core core, List<ByteString> names, long permits) {
+        RequestOp[] reads = names.stream().map(Ops::read).toArray(RequestOp[]::new);
+        RequestOp[] puts = names.stream().map(name -> Ops.put(name, Queues.number(permits), 0)).toArray(RequestOp[]::new);
+        return core.cluster.call(Rpc.TXN, Ops.all(reads)).thenCompose(response -> {
+            for (int at = 0; at < reads.length; at++) {
+                requireNoOtherData(Ops.found(response, at));
+            }
+            return Futures.withoutValue(core.store.commit(Ops.all(puts)));
+        });
+    }
+
+    private static void requireNoOtherData(List<KeyValue> found) {
+        for (KeyValue key : found) {
+            Arguments.require(Queues.numberIn(found) > 0,
+                    "the key " + Arguments.quote(key.getKey()) + " has other data; choose another name for the semaphore");
+        }
     }
 
     private CompletableFuture<Boolean> accepts(KeyValue current, long asked) {
