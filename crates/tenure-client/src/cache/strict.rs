@@ -295,3 +295,40 @@ impl Renewal for ConfirmRequest {
         answer.header.as_ref()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::leases::Lease;
+
+    /// A copy at revision 5 of cluster 1, which was loaded right after its grant.
+    fn leased() -> Copy {
+        let since = Moment::now();
+        let deadline = Deadline::new(since, Duration::from_secs(3600));
+        let header = ResponseHeader { cluster_id: 1, ..ResponseHeader::default() };
+        let granted = Arc::new(Granted { lease: Lease::default(), deadline, header });
+        let lease = StrictLease { granted, since, offer: (deadline, 5), until: Deadline::PASSED };
+        let lease_state = LeaseState::Leased(lease);
+        Copy { cluster_id: 1, revision: 5, loaded_at: since, lease_state, ..Copy::empty(false) }
+    }
+
+    fn answers(mut copy: Copy) -> bool {
+        copy.settle();
+        !copy.lease_state.until().has_passed()
+    }
+
+    #[test]
+    fn only_a_current_copy_of_the_data_that_granted_the_lease_answers() {
+        assert!(answers(leased()));
+        assert!(!answers(Copy { revision: 4, ..leased() }));
+        assert!(!answers(Copy { loaded_at: Moment::FIRST, ..leased() }));
+        assert!(!answers(Copy { cluster_id: 2, ..leased() }));
+    }
+
+    #[test]
+    fn a_new_copy_does_not_inherit_the_deadline() {
+        let mut old = leased();
+        old.settle();
+        assert!(!answers(Copy { cluster_id: 2, lease_state: old.lease_state.for_new_copy(), ..leased() }));
+    }
+}
