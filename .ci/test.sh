@@ -93,7 +93,7 @@ wheel() {
 	local info="$1-$2.dist-info" file="$1-$2-py3-none-any.whl"
 	mkdir "$info"
 	printf '%s\n' 'Metadata-Version: 2.1' "Name: $1" "Version: $2" "$3" >"$info/METADATA"
-	printf '%s\n' 'Wheel-Version: 1.0' 'Root-Is-Purelib: true' >"$info/WHEEL"
+	printf '%s\n' 'Wheel-Version: 1.0' 'Root-Is-Purelib: true' 'Tag: py3-none-any' >"$info/WHEEL"
 	touch "$info/RECORD"
 	python3 -m zipfile --create "$file" "$info"
 	echo "$1==$2 --hash=sha256:$(sha256sum <"$file" | cut -d' ' -f1)"

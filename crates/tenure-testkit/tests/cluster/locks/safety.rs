@@ -79,7 +79,7 @@ fn renewals_do_not_move_a_deadline_past_the_lifetime() {
 async fn assert_write_is_refused(client: &Client, lock: &Lock) {
     let result = client.txn(Txn::new().held(lock).then(Put::new("k", "v"))).await;
     assert!(matches!(result, Err(ClientError::LockLost { .. })), "{result:?}");
-    assert_eq!(client.get(Get::key("k")).await.unwrap().kvs, []);
+    assert_eq!(client.get(Get::key("k")).await.expect("a read").kvs, []);
 }
 
 #[test]
