@@ -50,9 +50,26 @@ fn fails(fault: &Fault<'_>) -> String {
         block_on(async {
             // Large values, so that the log needs several segments.
             let value = "v".repeat(40_000);
-            while client.put(Put::new(format!("key/{:06}", acknowledged + 1), value.clone())).await.is_ok() {
-                acknowledged += 1;
-                assert!(acknowledged < PUTS_MAX, "{what} never failed");
+            let puts = async {
+                while client
+                    .put(Put::new(format!("key/{:06}", acknowledged + 1), value.clone()))
+                    .await
+                    .is_ok()
+                {
+                    acknowledged += 1;
+                    assert!(acknowledged < PUTS_MAX, "{what} never failed");
+                }
+            };
+            // The client would repeat the last put until its timeout.
+            let exit = async {
+                while server.is_running() {
+                    tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = puts => {}
+                () = exit => {}
             }
         });
     }
