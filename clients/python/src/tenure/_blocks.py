@@ -8,14 +8,12 @@ block.
 import asyncio
 import contextlib
 import functools
-import inspect
-import weakref
-from collections.abc import Iterator, Sequence
+import math
 from dataclasses import dataclass, field
-from types import FrameType
 
+from ._call_sites import CallSite, unless_stuck
 from ._core import Core
-from ._interrupts import Guard, caller
+from ._interrupts import Guard
 from ._leases.hold import CLOSING
 from ._locks.acquisition import Entry
 from ._locks.claim import timeout_at
@@ -24,71 +22,14 @@ from ._runtime.owner import Owner
 from ._runtime.runner import closed
 
 
-def stack(start: FrameType | None = None) -> dict[object, int]:
-    """The frames from the caller's or another one outwards, each with its current instruction."""
-    frames: dict[object, int] = {}
-    frame = start or inspect.currentframe()
-    while frame:
-        frames[id(frame), frame.f_code] = frame.f_lasti
-        frame = frame.f_back
-    return frames
-
-
-def _async_generators(frame: FrameType | None) -> Iterator[weakref.ref[object]]:
-    while frame:
-        if inspect.isasyncgen(generator := frame.f_generator):
-            yield weakref.ref(generator)
-        frame = frame.f_back
-
-
-@dataclass(frozen=True)
-class CallSite:
-    """Where a block starts or ends. `__exit__` is not told its block, and a generator can end in any thread or task."""
-
-    owner: Owner
-    # These identify frames. References would keep their variables alive, so a dropped generator could keep its lock.
-    caller: object
-    generator: object
-    # The stack outside of the generator, if there is one.
-    readers: dict[object, int]
-    # The async generators on the stack. The event loop closes a dropped one later, but its reference is dead at once.
-    async_generators: tuple[weakref.ref[object], ...]
-
-    @staticmethod
-    def current() -> CallSite:
-        frame = caller()
-        calling = frame and (id(frame), frame.f_code)
-        while frame and not frame.f_code.co_flags & (inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR):
-            frame = frame.f_back
-        readers = stack(frame.f_back) if frame and frame.f_back else {}
-        generator = frame and (id(frame), frame.f_code)
-        return CallSite(Owner.current(), calling, generator, readers, tuple(_async_generators(frame)))
-
-    def find_start(self, starts: Sequence[CallSite]) -> int:
-        """The index of the block that ends here. `starts` has the oldest block first."""
-
-        def rank(at: int) -> tuple[int, ...]:
-            start = starts[at]
-            return (
-                # A `with` statement starts and ends in one frame.
-                start.caller == self.caller,
-                # An exit stack or another wrapper does not, but it stays in its generator, thread or task.
-                start.generator is not None and start.generator == self.generator,
-                start.owner == self.owner,
-                # Otherwise, the block was handed over. Later owners must keep their lock.
-                start.owner == starts[0].owner,
-                at,
-            )
-
-        return max(range(len(starts)), key=rank)
-
-
 @dataclass(eq=False)
 class Block:
     entry: Entry
     start: CallSite
     # Nested blocks share the mutex, each until it has ended.
     holds_mutex: bool = True
+    # False for an exit stack, whose frame ends before the block does.
+    is_statement: bool = True
     guard: Guard = field(default_factory=Guard)
 
 
@@ -156,8 +97,12 @@ class Blocks:
                 self._release_mutex()
                 raise
             return Block(entry, start)
-        end = now() + self._timeout
-        async with timeout_at(self._latest.request, end):
+
+        async def is_stuck() -> bool:
+            return any(block.start.outlasts(start) for block in self._open.copy())
+
+        end, request = now() + self._timeout, self._latest.request
+        async with unless_stuck(request, is_stuck if outer and end == math.inf else None), timeout_at(request, end):
             await self._mutex.acquire()
         self._share_count = 1
         try:

@@ -19,6 +19,7 @@ from typing import Any, Protocol, overload
 
 from . import _arguments as arguments
 from . import _deferred as deferred
+from ._abandoned import Pauses
 from ._arguments import Text
 from ._handles import LockBase
 from .errors import InvalidArgument, LockLost
@@ -133,7 +134,7 @@ def _generator(name: _Name, take: _Take, function: _Function, *, pauses_first: b
         with take(_choose(name, positional, named)) as lock:
             inner = function(*positional, **named)
             step: _Function = (lambda _: None) if pauses_first else inner.send
-            value = None
+            value, pause = None, Pauses(lock._runner, lock._entry)
             try:
                 while True:
                     lock._entry.check_protects()
@@ -143,7 +144,8 @@ def _generator(name: _Name, take: _Take, function: _Function, *, pauses_first: b
                     except StopIteration as end:
                         return end.value
                     try:
-                        step, value = inner.send, (yield item)
+                        with pause:
+                            step, value = inner.send, (yield item)
                     except GeneratorExit:
                         raise
                     except BaseException as error:
@@ -171,7 +173,7 @@ def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Fun
             # The steps have blocks of their own. This one shows the consumer that the lock is held between them.
             lock._note_block()
             inner = function(*positional, **named)
-            step, value = functools.partial(_first_step, inner), None
+            step, value, pause = functools.partial(_first_step, inner), None, Pauses(lock._runner, lock._entry)
             try:
                 while True:
                     lock.check()
@@ -183,7 +185,8 @@ def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Fun
                     except StopAsyncIteration:
                         return
                     try:
-                        step, value = inner.asend, (yield item)
+                        with pause:
+                            step, value = inner.asend, (yield item)
                     except GeneratorExit:
                         raise
                     except BaseException as error:

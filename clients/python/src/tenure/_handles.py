@@ -15,9 +15,10 @@ from . import _callbacks as callbacks
 from . import _nesting as nesting
 from . import _redirect as redirect
 from ._arguments import Text
-from ._blocks import Block, Blocks, CallSite
+from ._blocks import Block, Blocks
 from ._caches.fill import Filler
 from ._caches.mirror import Mirror
+from ._call_sites import CallSite
 from ._core import Core, Cores
 from ._interrupts import Statement
 from ._leases.hold import Hold, State
@@ -94,7 +95,8 @@ class ClientBase:
         """Starts its thread and connects with the first call.
 
         Without `endpoints`, or with None, the variable TENURE_ENDPOINTS applies if it is set, with the TLS files in
-        TENURE_CACERT, TENURE_CERT and TENURE_CERT_KEY. `timeout` is how many seconds a call tries to reach the cluster.
+        TENURE_CACERT, TENURE_CERT and TENURE_CERT_KEY. These files do not apply if you pass `tls`, or if an endpoint
+        starts with `http://` or `unix:`. `timeout` is how many seconds a call tries to reach the cluster.
         `close_timeout` is how long `close` waits for work that holds a lock.
         """
         login = (user, password) if isinstance(user, str) and isinstance(password, str) else None

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Any
 
-_PACKAGE = __name__.rpartition(".")[0] + "."
+PACKAGE = __name__.rpartition(".")[0] + "."
 # The instructions with which a `with` statement goes on after its expression.
 _WITH = bytes([opcode.opmap["COPY"], opcode.opmap["LOAD_SPECIAL"]])
 
@@ -48,8 +48,15 @@ class Statement(Guard):
         return statement if statement and statement.handle_id == id(handle) and statement.exit() else Statement()
 
     def at_end(self, action: Callable[[], object]) -> None:
+        def end() -> None:
+            # The garbage collector calls this before it closes a generator, whose `finally` still needs the lock.
+            if self.exit() is None:
+                action()
+            else:
+                self.at_end(action)
+
         if (bound := self.exit()) is not None:
-            self.arm(bound, action)
+            self.arm(bound, end)
 
 
 _LATEST: contextvars.ContextVar[Statement | None] = contextvars.ContextVar("tenure.statement")
@@ -77,7 +84,7 @@ def _callers() -> Iterator[FrameType]:
     while frame and (frame := frame.f_back):
         yield frame
         module = frame.f_globals.get("__name__", "")
-        if not module.startswith(_PACKAGE) or module == _PACKAGE + "_decorators":
+        if not module.startswith(PACKAGE) or module == PACKAGE + "_decorators":
             return
 
 

@@ -1,31 +1,37 @@
-"""Recognizes calls for a lock from code that already holds it. Such a call would otherwise wait for itself. Instead,
-it upgrades the lock, re-enters it, or fails.
+"""Recognizes calls for a lock from code that already holds it. Such a call would otherwise wait for itself.
 
-The thread alone does not identify the holder, because a pool can use it for other work while a generator is suspended
-in a block. So the frame of the `with` statement must also be on the caller's stack.
+Inside the holder's `with` statement, the call can upgrade or re-enter the lock. Elsewhere it can only fail, because it
+could run at the same time as other work under that lock.
 """
 
 import contextlib
 import math
 import weakref
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextvars import ContextVar
 
-from ._blocks import Block, stack
+from ._blocks import Block
+from ._call_sites import CallSite, unless_stuck
 from ._core import Core
 from ._leases.lease import Lease
 from ._locks.acquisition import Entry
 from ._locks.queue import Request
 from ._runtime.owner import Owner
 from ._runtime.runner import Work
-from .errors import LockTimeout, Unavailable
+from .errors import Unavailable
 
-# The `with` statements that have started in this context, each with the ID of its client's core.
-_BLOCKS: ContextVar[tuple[tuple[int, weakref.ref[Block]], ...]] = ContextVar("tenure.blocks", default=())
+type _References = tuple[weakref.ref[Block], ...]
+
+# The blocks that have started in this context, by the ID of the client's core and the name of the lock.
+_BLOCKS: ContextVar[dict[tuple[int, bytes], _References]] = ContextVar("tenure.blocks")
 
 
 def note_block(core: Core, block: Block) -> None:
-    _BLOCKS.set(tuple((core_id, weakref.ref(one)) for core_id, one in (*_held(), (id(core), block))))
+    blocks, name = _BLOCKS.get({}), block.entry.request.name
+    # An exit stack can have thousands of blocks, so ended ones are removed only when the number has doubled.
+    if len(blocks).bit_count() == 1:
+        blocks = {key: references for key, references in blocks.items() if _held(references)}
+    _BLOCKS.set(blocks | {(id(core), name): tuple(map(weakref.ref, [*_blocks(core, name), block]))})
 
 
 def to_reenter(core: Core, request: Request) -> Entry | None:
@@ -33,7 +39,7 @@ def to_reenter(core: Core, request: Request) -> Entry | None:
     caller = Owner.current()
     # A generator can continue in another thread than its block has started in.
     of_runs = (run.entry for run in core.runs.current() if run.owner.includes(caller))
-    of_blocks = (block.entry for block in _blocks(core, request) if _encloses_caller(block))
+    of_blocks = (block.entry for block in _blocks(core, request.name) if _encloses(block, CallSite.current()))
     for entry in *of_runs, *of_blocks:
         held = entry.request
         if held.name == request.name and (held.is_exclusive or held.value == request.value):
@@ -45,70 +51,51 @@ def recognize(
     core: Core, request: Request, take: Callable[[Request], Work[Entry]], session: Lease | None = None
 ) -> Callable[[], Work[Entry]]:
     """Returns how to get the lock: with `take`, or by an upgrade. A try-lock is no upgrade, and neither is a call on
-    another session. Raises if the request would wait for the caller forever.
+    another session.
     """
-    blocks = list(_blocks(core, request))
+    if not (blocks := _blocks(core, request.name)):
+        return lambda: take(request)
+    call = CallSite.current()
     entries = {
         block.entry
         for block in blocks
         if not block.entry.request.is_exclusive
         and session in (None, block.entry.acquisition.session)
-        and _encloses_caller(block)
+        and _encloses(block, call)
     }
     if entries and request.is_exclusive and request.timeout:
         of_runs = {run.entry for run in core.runs.current()}
         holders = entries | {other for entry in entries for other in entry.acquisition.entries & of_runs}
         # A later block of the same object may be in another thread.
         return lambda: core.locks.upgrade(holders, request, lambda left: take(request.repeated(left)))
-    own = {block.entry for block in blocks if request.timeout == math.inf and _outlasts_call(block)}
-    if any(request.is_exclusive or entry.request.value != request.value for entry in own):
-        raise _self_wait(request)
-    if own and request.permits:
-        return lambda: _take_permit(core, request, take, len({entry.claim for entry in own}))
-    return lambda: take(request)
+    permit_count = 0
+
+    async def is_stuck() -> bool:
+        nonlocal permit_count
+        held = (block for block in blocks if not block.entry.is_released and not block.entry.claim.loss())
+        own = {block.entry for block in held if _encloses(block, call) or block.start.outlasts(call)}
+        if any(request.is_exclusive or entry.request.value != request.value for entry in own):
+            return True
+        if own and request.permits and not permit_count:
+            # The number in the request can be from before a resize. In an outage, it is unknown, and the call waits.
+            with contextlib.suppress(Unavailable):
+                permit_count = await core.locks.permits.stored(request) if request.stores_permits else request.permits
+        return 0 < permit_count <= len({entry.claim for entry in own})
+
+    async def take_unless_stuck() -> Entry:
+        async with unless_stuck(request, is_stuck if request.timeout == math.inf else None):
+            return await take(request)
+
+    return take_unless_stuck
 
 
-async def _take_permit(core: Core, request: Request, take: Callable[[Request], Work[Entry]], held_count: int) -> Entry:
-    """The number in the request can be from before a resize. In an outage, it is unknown, and the call waits."""
-    with contextlib.suppress(Unavailable):
-        if held_count >= (await core.locks.permits.stored(request) if request.stores_permits else request.permits):
-            raise _self_wait(request)
-    return await take(request)
+def _blocks(core: Core, name: bytes) -> list[Block]:
+    return _held(_BLOCKS.get({}).get((id(core), name), ()))
 
 
-def _self_wait(request: Request) -> LockTimeout:
-    return LockTimeout(
-        f"{request.title} is held by the caller or by a generator that it reads, so this call would wait forever. "
-        "Use `reenter` of the held lock, or finish the generator first."
-    )
+def _held(references: _References) -> list[Block]:
+    return [block for reference in references if (block := reference()) and not block.entry.is_released]
 
 
-def _outlasts_call(block: Block) -> bool:
-    return not block.entry.claim.loss() and (_encloses_caller(block) or _is_read_by_caller(block))
-
-
-def _blocks(core: Core, request: Request) -> Iterator[Block]:
-    for core_id, block in _held():
-        if core_id == id(core) and block.entry.request.name == request.name:
-            yield block
-
-
-def _held() -> Iterator[tuple[int, Block]]:
-    for core_id, reference in _BLOCKS.get():
-        if (block := reference()) and not block.entry.is_released:
-            yield core_id, block
-
-
-def _encloses_caller(block: Block) -> bool:
-    return block.start.owner.includes(Owner.current()) and block.start.caller in stack()
-
-
-def _is_read_by_caller(block: Block) -> bool:
-    """Whether code that has started the block's generator has moved on to this call. A pool's loop does not move on:
-    it calls all work from one instruction. A dropped generator is about to release its lock.
-    """
-    if not all(reference() for reference in block.start.async_generators):
-        return False
-    readers = block.start.readers
-    has_moved_on = any(readers.get(frame, at) != at for frame, at in stack().items())
-    return has_moved_on and block.start.owner.includes(Owner.current())
+def _encloses(block: Block, call: CallSite) -> bool:
+    return block.is_statement and block.start.encloses(call)

@@ -11,9 +11,10 @@ from . import _callbacks, _decorators, _deferred, _nesting, _watch
 from . import _kv as kv
 from . import _termination as termination
 from ._arguments import Text
-from ._blocks import Block, CallSite
+from ._blocks import Block
 from ._caches.fill import Mark
 from ._caches.mirror import Mirror
+from ._call_sites import CallSite
 from ._core import Core
 from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, LockOptions, SessionBase, leads_again
 from ._interrupts import Exit, Guard, Statement, is_for_with
@@ -137,8 +138,8 @@ class Lock(LockBase, _Waits):
             block.guard = statement
             statement.at_end(lambda: runner.detach(blocks.end, block))
             self._unentered.dismiss()
-            if statement.exit():
-                _nesting.note_block(self._core, block)
+            block.is_statement = statement.exit() is not None
+            _nesting.note_block(self._core, block)
 
         runner.open(blocks.enter(start), blocks.end, guard)
         return self
@@ -212,8 +213,19 @@ class Session(SessionBase, _Waits, _Closing):
         and all callers must pass the same number, or one from before a `resize`. An `ephemeral` semaphore leaves no key
         when it is idle. All callers get the lock in order, even if they share a session.
 
+        The timeout limits the whole call, even in an outage, but the cluster gets at least 1 s to respond. With a timeout
+        of 0, the client's own timeout limits the wait for the response.
+
         Inside a `with` block that shares the lock, an exclusive call is an upgrade, unless its timeout is 0. It raises
         `LockTimeout` at once if others hold the lock too.
+
+        Any other call waits, even for its own thread or task. Without a timeout, it raises `LockTimeout` instead if its
+        caller holds the lock, or all permits, in one of these ways:
+
+        - It has entered the lock, in a `with` statement or through an `ExitStack` whose `pop_all` it has not called.
+        - It reads a generator that has entered the lock.
+        - It is a task that such a holder has started and now awaits: directly, with `gather`, with an unlimited `wait`,
+          or at the end of a `TaskGroup`. The library cannot see other waits, such as for a thread, a queue or `shield`.
         """
         request = Request.of(name, timeout, shared=shared, permits=permits, ephemeral=ephemeral)
         return _open(self._core, self._acquire(request), self._core.locks.release, Lock)
@@ -333,7 +345,11 @@ class Client(ClientBase, _Closing):
     own thread.
 
     A forked process can use the client and its caches, and gets connections of its own. It never uses, renews or revokes
-    the sessions and locks of its parent. They appear as lost, and their calls raise `Forked`.
+    the sessions and locks of its parent. They appear as lost, and their calls raise `Forked`. Python warns of a fork
+    after the client's first call, which starts a thread. The child never uses that thread or its mutexes.
+
+    A client cannot be pickled. For `multiprocessing`, create it at module level, and take locks only inside
+    `if __name__ == "__main__":` or the workers' functions, because each worker imports the main module again.
     """
 
     def get(self, key: Text, *, revision: int = 0) -> KeyValue | None:
@@ -435,7 +451,10 @@ class Client(ClientBase, _Closing):
         permits: int | None = None,
         ephemeral: bool = False,
     ) -> Lock:
-        """Like `Session.lock`, with a session of its own. After the release, a later call may reuse it.
+        """Like `Session.lock`, with a session of its own.
+
+        After the release, the session stays for two thirds of its TTL, and a later call reuses it. A client keeps at most
+        64 such sessions.
 
         It waits through outages. Without a timeout, it raises `Unavailable` only if this client has never had an answer.
         """
@@ -454,12 +473,29 @@ class Client(ClientBase, _Closing):
         ephemeral: bool = False,
         until_complete: bool = False,
     ) -> Callable[[Callable[P, T]], Callable[P, T]]:
-        """A decorator that runs each call in a `with` block of `lock`. A call from within such a block re-enters it.
+        """A decorator that runs each call in a `with` block of `lock`.
 
         `name` can be a function that gets the arguments of the call, and returns the name. `current_lock` tells the
-        function of a risk or a loss. A generator holds the lock from its first step until it ends or is closed, so
-        `until_complete` has no effect. A generator or a `@contextmanager` that the function returns keeps the lock
-        of the call. Other unfinished work, such as a future, a `map` or a streaming response, raises `InvalidArgument`.
+        function of a risk or a loss. A call re-enters the lock if its thread or task is inside a `with` statement or a
+        decorated function that holds it. Other nested calls follow the rules of `Session.lock`.
+
+        A generator holds the lock from its first step until it ends, is closed or is dropped, so `until_complete` has no
+        effect. After a loss, its next step raises `LockLost`, both inside it and in its caller. With `@contextmanager`
+        above or below the decorator, the lock covers the `with` block. If the function returns a generator or the result
+        of a `@contextmanager` function, that keeps the lock of the call. So finish it before the next call.
+
+        Starlette does not close the generator of an aborted response. In a program that uses Starlette, the client
+        therefore runs the garbage collector while a generator is not resumed for 1 s, for at most 1% of the time.
+        After `gc.disable()`, close the generator yourself.
+
+        These results would run without the lock, and raise `InvalidArgument`:
+
+        - A coroutine, an async generator, or the result of an `@asynccontextmanager` function.
+        - An unfinished task or future. It is cancelled, which cannot stop a thread that already runs it.
+        - A lazy iterator such as `map`, or a wrapper such as `zip` around a generator.
+        - A response of Django, Starlette or Flask that streams a generator or a lazy iterator. Lists and files are accepted.
+
+        The library cannot recognize other lazy results, such as a `QuerySet`. They run without the lock.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
 
@@ -497,6 +533,7 @@ class Client(ClientBase, _Closing):
         `while not leadership.wait_lost(1)`. `close` ends that loop too, but guarded writes work while it waits.
 
         Returns if `work` returns while it still leads, or if the client is closed. Passes on all errors but its own loss.
+        Raises `InvalidArgument` if `work` returns a generator, an unentered `@contextmanager`, or what `locked` refuses.
 
         In the main thread, a SIGTERM that the program does not handle closes the client before it ends the process.
         """
@@ -533,9 +570,15 @@ class Client(ClientBase, _Closing):
     def close(self) -> None:
         """Revokes all sessions of this client in this process. This also happens when the program exits.
 
-        It first reports a loss to the holders of locks, and waits up to `close_timeout` for their releases. A lock that is
-        still held then is left to expire, and so is one whose block or function is the caller. The caller's other locks
-        are released. Pending touches of web sessions are sent.
+        1. It reports a loss to the holders of locks. In functions under `lead` or `locked`, loops over `watch`, `observe`
+           and `follow` end. Only code that already holds a lock can still take another one.
+        2. It waits up to `close_timeout` for the releases. Meanwhile, the locks still exclude others, guarded writes work,
+           and a function that finishes returns its result. Then calls raise `Closed`, and holders get 1 s more to end.
+        3. It sends the pending touches of web sessions, and revokes the sessions. This takes at most 2 s.
+
+        A lock that is still held after step 2 is left to expire. So is one whose block or function is the caller, also
+        through a callback of the lock or a signal handler on its thread. The locks that the calling thread or task has
+        taken without `with` are released.
         """
         self._cores.close()
 

@@ -16,8 +16,9 @@ from . import _callbacks, _decorators, _deferred, _nesting, _watch
 from . import _kv as kv
 from . import _termination as termination
 from ._arguments import Text
-from ._blocks import Block, CallSite
+from ._blocks import Block
 from ._caches.mirror import Mirror
+from ._call_sites import CallSite
 from ._core import Core
 from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, LockOptions, SessionBase, leads_again
 from ._interrupts import Statement, caller
@@ -168,12 +169,17 @@ class Lock(LockBase, _Waits):
         blocks, start = self._blocks, CallSite.current()
         block = blocks.adopt(start) or await self._runner.wait(blocks.acquire(start), blocks.end)
         blocks.push(block)
-        # An exit stack can have thousands of blocks, and none of them encloses a later call.
-        if (frame := caller()) and frame.f_globals is not vars(contextlib):
-            _nesting.note_block(self._core, block)
+        frame = caller()
+        block.is_statement = frame is not None and frame.f_globals is not vars(contextlib)
+        _nesting.note_block(self._core, block)
         # A timeout that expires at the loss tells its own cancellation from those of others.
         scope = await asyncio.timeout(None).__aenter__()
-        self._alarms[block] = scope, asyncio.create_task(self._interrupt_at_loss(block, scope))
+        alarm, task = asyncio.create_task(self._interrupt_at_loss(block, scope)), asyncio.current_task()
+        self._alarms[block] = scope, alarm
+        # A block in a generator can outlive its task. The alarm would keep a failed task alive, and so the generator.
+        assert task
+        task.add_done_callback(stop := lambda _: alarm.cancel())
+        alarm.add_done_callback(lambda _: task.remove_done_callback(stop))
         return self
 
     async def _interrupt_at_loss(self, block: Block, scope: asyncio.Timeout) -> None:
@@ -454,9 +460,8 @@ class Client(ClientBase, _Closing):
     ) -> _decorators.AsyncDecorator:
         """A decorator that runs each call in an `async with` block of `lock`. `name` can be a function of the arguments.
 
-        A call from within such a block of the same task re-enters it. An async generator holds the lock from its
-        first step until it ends or is closed. If a coroutine returns unfinished work, such as a task, a generator or a
-        streaming response, the call raises `InvalidArgument`.
+        It follows the rules of `tenure.Client.locked`, also for async generators and `@asynccontextmanager`. However, a
+        coroutine that returns a generator or an unentered `@contextmanager` raises `InvalidArgument`.
         """
         options = LockOptions(ttl, holder, timeout, shared, permits, ephemeral)
         return functools.partial(_decorators.for_asyncio, name, functools.partial(_start_run, self, options))
@@ -522,8 +527,6 @@ class Client(ClientBase, _Closing):
     async def close(self) -> None:
         """Revokes all sessions of this client in this process. This also happens when the program exits.
 
-        It first cancels the blocks and functions that hold locks, and waits up to `close_timeout` for all releases. A lock
-        that is still held then is left to expire, and so is one whose block or function is the caller. The caller's other
-        locks are released. Pending touches of web sessions are sent.
+        It first cancels the blocks and functions that hold locks. The rest is as in `tenure.Client.close`.
         """
         await self._cores.close_async()

@@ -75,7 +75,7 @@ class ResourceHeld(Refused):
 
 
 class LockTimeout(TenureError, TimeoutError):
-    """The lock was not free in time. The claim has left the queue."""
+    """The lock was not free in time, or the call would wait for its own caller. The claim has left the queue."""
 
 
 class LeaseLost(TenureError):
