@@ -67,7 +67,7 @@ func (s *Session) lock(ctx context.Context, r lockRequest) (*Lock, error) {
 		}
 	}
 	for {
-		if err := cmp.Or(checkName(r.name), checkValue(r.value), s.Err(), context.Cause(ctx)); err != nil {
+		if err := cmp.Or(checkName(r.name), checkValue(r.value), s.Err(), context.Cause(ctx), s.checkNesting(ctx, r)); err != nil {
 			return nil, err
 		} else if hasEnded(ctx) {
 			return nil, context.DeadlineExceeded

@@ -67,7 +67,9 @@ func (l *Lock) Token() int64 { return l.claim.token }
 
 // Context ends when the lock is lost or released, and its [context.Cause] is a [LostError]. If renewals fail, it ends before another
 // holder can start. If someone revokes the session or breaks the lock, it ends when the news arrives: only the token protects data then.
-func (l *Lock) Context() context.Context { return heldContext{l.holderCtx, l.claim.lease} }
+func (l *Lock) Context() context.Context {
+	return lockContext{heldContext{l.holderCtx, l.claim.lease}, l}
+}
 
 // Err returns nil while the lock is held, and then a [LostError]. It reads the clock, and does not ask the cluster.
 func (l *Lock) Err() error {

@@ -4,6 +4,7 @@ package tenure_test
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"os"
 	"os/exec"
@@ -129,6 +130,29 @@ func TestEtcdsMutexSharesTheLock(t *testing.T) {
 	fails(t, mutex.TryLock(ctx), concurrency.ErrLocked)
 	ok(t, lock.Unlock(ctx))
 	ok(t, mutex.TryLock(ctx))
+}
+
+func TestACallThatWouldWaitForItsOwnCallerFails(t *testing.T) {
+	c, client, _ := start(t, 1)
+	session := c.session(client)
+	nested := func(ctx context.Context, leadership *tenure.Leadership) error {
+		derived, cancel := context.WithCancel(ctx)
+		defer cancel()
+		fails(t, errOf(session.Lock(derived, "e")), tenure.ErrInvalid)
+		fails(t, errOf(session.LockShared(leadership.Context(), "e")), tenure.ErrInvalid)
+		fails(t, errOf(session.TryLock(ctx, "e")), tenure.ErrLocked)
+		ok(t, must(session.Lock(ctx, "other"))(t).Unlock(ctx))
+		return client.Lead(ctx, "e", "", func(context.Context, *tenure.Leadership) error { return nil })
+	}
+	lead := background(t, func() (any, error) { return nil, client.Lead(t.Context(), "e", "", nested) })
+	fails(t, errOf(lead()), tenure.ErrInvalid)
+
+	reader := must(session.LockShared(t.Context(), "a"))(t)
+	second := must(session.LockShared(reader.Context(), "a"))(t)
+	writer := background(t, func() (any, error) { return session.Lock(context.WithoutCancel(reader.Context()), "a") })
+	c.untilKeys(client, "a/", 3)
+	ok(t, errors.Join(second.Unlock(t.Context()), reader.Unlock(t.Context())))
+	must(writer())(t)
 }
 
 func TestObserversSeeEachLeader(t *testing.T) {

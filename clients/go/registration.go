@@ -12,6 +12,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/tenure/tenure/clients/go/internal/items"
 )
 
 // ErrDeregistered means that an operator or [Registration.Close] has removed an instance. It is not registered again.
@@ -100,6 +102,8 @@ func (s Service) check() error {
 		return invalid("set the address at which clients reach the instance")
 	case s.Port < 0 || s.Port > math.MaxUint16:
 		return invalid("the port must be from 0 to %d, not %d", math.MaxUint16, s.Port)
+	case items.Loss([]any{s.Address, s.Tags, s.Meta}) != "":
+		return invalid("the address, the tags and the metadata must be valid UTF-8")
 	case s.ReportWithin < 0:
 		return invalid("the time for reports must not be negative, but is %v", s.ReportWithin)
 	}

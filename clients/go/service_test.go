@@ -95,6 +95,8 @@ func TestARegistrationReportsItsHealth(t *testing.T) {
 		{Address: "a"}, {Name: "a/b", Address: "a"}, {Name: "web"}, {Name: "web", Address: "a", ID: " a"},
 		{Name: "web", Address: "a", Port: 65536}, {Name: "web", Address: "a", TTL: 1},
 		{Name: "web", Address: "a", ReportWithin: -1}, {Name: strings.Repeat("a", 121), Address: "a"},
+		{Name: "web", Address: "a\xff"}, {Name: "web", Address: "a", Tags: []string{"\xff"}},
+		{Name: "web", Address: "a", Meta: map[string]string{"\xff": ""}}, {Name: "web", Address: "a", Meta: map[string]string{"a": "\xff"}},
 	} {
 		fails(t, errOf(client.Register(bad)), tenure.ErrInvalid)
 	}

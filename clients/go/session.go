@@ -72,7 +72,8 @@ func (s *Session) Close() error { return s.Revoke(context.Background(), "") }
 // It waits through outages as long as the session lives. If its key is deleted, it queues again.
 //
 // Goroutines that share a session exclude each other too, and each has its own place in the queue. So a holder
-// must use [Lock.Reenter] or [Lock.Upgrade] instead of locking again.
+// must use [Lock.Reenter] or [Lock.Upgrade] instead of locking again. A call with the holder's own context, or with that of the function
+// of [Client.Lead], fails with [ErrInvalid] instead of waiting forever.
 func (s *Session) Lock(ctx context.Context, name string) (*Lock, error) {
 	return s.lock(ctx, lockRequest{name: name})
 }
