@@ -43,8 +43,9 @@ mod tower_store;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, value::RawValue};
 use tenure_client::{
     Client, ClientError, Delete, Get, LeaseId, Txn, kv::records, leases::LEASES_PER_REQUEST_MAX,
 };
@@ -116,6 +117,19 @@ pub struct WebSession {
     pub lease: LeaseId,
     /// The revision that changed it last.
     pub revision: i64,
+    /// The value of its key.
+    text: Bytes,
+}
+
+impl WebSession {
+    /// The JSON of the data as it is stored. Unlike [`Content::data`], it has all digits of large numbers.
+    pub(crate) fn stored_data(&self) -> Box<RawValue> {
+        #[derive(Deserialize)]
+        struct Fields {
+            data: Box<RawValue>,
+        }
+        serde_json::from_slice::<Fields>(&self.text).expect("it was read as a document").data
+    }
 }
 
 /// The web sessions of an application. They need Tenure: with etcd, [`create`](WebSessions::create) fails.
@@ -165,8 +179,10 @@ impl WebSessions {
         let token = Token::random();
         let id = token.id();
         content.check()?;
-        let granted = self.grant(content.idle, lifetime, self.entries(id, &content, &Value::Null)?).await?;
-        Ok((token, WebSession { id, content, lease: granted.id(), revision: granted.header.revision }))
+        let entries = self.entries(id, &content, &Value::Null)?;
+        let text = entries[self.keys.session(id).as_bytes()].clone();
+        let granted = self.grant(content.idle, lifetime, entries).await?;
+        Ok((token, WebSession { id, content, lease: granted.id(), revision: granted.header.revision, text }))
     }
 
     /// Reads a session without extending it. Returns `None` if it has ended, or never existed.

@@ -29,7 +29,8 @@ pub async fn describe(
     }
     let describe = |session: WebSession| {
         let lease = leases.remove(&session.lease.0)?;
-        let Content { user, idle, data } = session.content;
+        let data = session.stored_data();
+        let Content { user, idle, .. } = session.content;
         Some(view::WebSession {
             token: None,
             id: session.id.to_string(),

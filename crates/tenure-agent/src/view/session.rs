@@ -1,7 +1,9 @@
 //! The JSON output for web sessions.
 
-use serde::Serialize;
-use serde_json::{Map, Value};
+use std::collections::BTreeMap;
+
+use serde::{Serialize, Serializer, ser::Error};
+use serde_json::value::RawValue;
 
 /// A web session with the times of its lease.
 #[derive(Debug, Clone, Serialize)]
@@ -14,7 +16,9 @@ pub struct WebSession {
     pub id: String,
     /// Empty for a visitor who has not signed in.
     pub user: String,
-    pub data: Map<String, Value>,
+    /// A JSON object. The output has sorted fields, and all digits of each number.
+    #[serde(serialize_with = "sorted")]
+    pub data: Box<RawValue>,
     /// The session ends if it is not used for this long.
     pub idle_ms: u64,
     /// The time until the session ends, unless it is used.
@@ -25,6 +29,41 @@ pub struct WebSession {
     pub lease: String,
     /// The revision that last changed the session.
     pub revision: i64,
+}
+
+impl WebSession {
+    /// The data as in the output, on one line.
+    pub fn compact_data(&self) -> String {
+        serde_json::to_string(&Sorted(&self.data)).unwrap_or_default()
+    }
+}
+
+fn sorted<S: Serializer>(json: &RawValue, serializer: S) -> Result<S::Ok, S::Error> {
+    Sorted(json).serialize(serializer)
+}
+
+/// Serializes like a `serde_json::Value`, which would round large numbers.
+struct Sorted<'a>(&'a RawValue);
+
+impl Serialize for Sorted<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let json = self.0.get();
+        match json.as_bytes().first() {
+            Some(b'{') => {
+                let fields: BTreeMap<String, &RawValue> =
+                    serde_json::from_str(json).map_err(S::Error::custom)?;
+                serializer.collect_map(fields.into_iter().map(|(name, value)| (name, Sorted(value))))
+            }
+            Some(b'[') => {
+                let items: Vec<&RawValue> = serde_json::from_str(json).map_err(S::Error::custom)?;
+                serializer.collect_seq(items.into_iter().map(Sorted))
+            }
+            Some(b'"') => {
+                serde_json::from_str::<String>(json).map_err(S::Error::custom)?.serialize(serializer)
+            }
+            _ => self.0.serialize(serializer),
+        }
+    }
 }
 
 /// A namespace that has web sessions.

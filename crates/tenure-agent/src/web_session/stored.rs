@@ -22,8 +22,6 @@ use super::{
 pub(super) struct Stored {
     pub(super) session: WebSession,
     pub(super) notes: Value,
-    /// The value of its key.
-    text: Bytes,
 }
 
 /// The value of a session's key.
@@ -74,7 +72,7 @@ impl WebSessions {
         }
         let value = after.get_mut(self.keys.session(id).as_bytes()).expect("`entries` has added it");
         let new = serde_json::from_slice(value).expect("`entries` has read it");
-        let text = Bytes::from(rewrite(&String::from_utf8_lossy(&stored.text), &new));
+        let text = Bytes::from(rewrite(&String::from_utf8_lossy(&old.text), &new));
         value.clone_from(&text);
         let lease = self.lease_for(old, content.idle).await?;
         let moves = lease != old.lease;
@@ -91,11 +89,9 @@ impl WebSessions {
             let _ = self.client.revoke(if response.succeeded { old.lease } else { lease }).await;
         }
         let revision = response.header.unwrap_or_default().revision;
-        Ok(response.succeeded.then_some(Stored {
-            session: WebSession { id, content, lease, revision },
-            notes,
-            text,
-        }))
+        Ok(response
+            .succeeded
+            .then_some(Stored { session: WebSession { id, content, lease, revision, text }, notes }))
     }
 
     /// The server never shortens the remaining time of a lease, so a shorter idle timeout needs a new one.
@@ -166,8 +162,13 @@ pub(super) fn parse(id: SessionId, kv: &KeyValue) -> Result<Stored, WebSessionEr
     let Document { content, notes } =
         serde_json::from_slice(&kv.value).map_err(|error| damaged(error.to_string()))?;
     Ok(Stored {
-        session: WebSession { id, content, lease: LeaseId(kv.lease), revision: kv.mod_revision },
+        session: WebSession {
+            id,
+            content,
+            lease: LeaseId(kv.lease),
+            revision: kv.mod_revision,
+            text: kv.value.clone(),
+        },
         notes,
-        text: kv.value.clone(),
     })
 }

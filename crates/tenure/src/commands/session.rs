@@ -171,7 +171,7 @@ fn row(session: &view::WebSession) -> Vec<String> {
     let left = show(Duration::from_secs(session.left_ms / 1000));
     let idle = show(Duration::from_millis(session.idle_ms));
     // JSON escapes control characters.
-    let data = serde_json::to_string(&session.data).unwrap_or_default();
+    let data = session.compact_data();
     vec![session.id.clone(), user, left, idle, session.created_at.clone(), data]
 }
 

@@ -3,8 +3,8 @@
 use futures_util::future::join_all;
 use serde_json::json;
 use tenure_agent::web_session::namespace_key_range;
-use tenure_client::Put;
 use tenure_client::leases::ListRequest;
+use tenure_client::{Get, LeaseId, Put};
 use tenure_testkit::{Reply, Request, TestAgent, TestCluster, eventually, simulate};
 use tokio::time::sleep;
 
@@ -49,6 +49,25 @@ fn a_number_that_would_be_rounded_is_refused() {
         }
         let exact = r#"{"data": {"a": [18446744073709551615, 0.1, 1e300, true]}}"#;
         own(&agent, "PATCH", SHOP, &token).body(exact).send().await.ok();
+    });
+}
+
+#[test]
+fn a_large_number_from_another_language_is_shown_with_all_its_digits() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let agent = cluster.agent("a").await;
+        let token = create(&agent, SHOP).await;
+        let admin = cluster.admin();
+        let key = admin.get(Get::prefix("/web-sessions/shop/sessions/")).await.unwrap().kvs.remove(0);
+        let value =
+            r#"{"user": "ann", "idle_ms": 1800000, "data": {"z": [1180591620717411303425], "a": "\u00e9"}}"#;
+        admin.put(Put::new(key.key, value).lease(LeaseId(key.lease))).await.unwrap();
+        let patched = own(&agent, "PATCH", SHOP, &token).json(&json!({"data": {"b": 1}})).send().await;
+        for reply in [patched, own(&agent, "GET", SHOP, &token).send().await] {
+            let text = reply.text();
+            assert!(text.contains(r#""data":{"a":"é","b":1,"z":[1180591620717411303425]}"#), "{text}");
+        }
     });
 }
 
