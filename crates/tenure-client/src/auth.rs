@@ -9,7 +9,7 @@ use tenure_proto::{
 use tonic::Code;
 
 use crate::{
-    channel::{Client, Repeat},
+    channel::{Client, Repeat, Rules},
     error::{ClientError, Reason},
     kv::KeyRange,
 };
@@ -17,7 +17,7 @@ use crate::{
 impl Client {
     /// Requires a login for all requests of all clients. The user `root` must exist and have the role `root`.
     pub async fn auth_enable(&self) -> Result<pb::AuthEnableResponse, ClientError> {
-        self.unary(Repeat::Idempotent, |channel| async move {
+        self.unary(Repeat::Idempotent.with_id(), |channel| async move {
             AuthClient::new(channel).auth_enable(pb::AuthEnableRequest {}).await
         })
         .await
@@ -25,7 +25,7 @@ impl Client {
 
     /// Accepts requests without a login again. Users and roles are kept.
     pub async fn auth_disable(&self) -> Result<pb::AuthDisableResponse, ClientError> {
-        self.unary(Repeat::Idempotent, |channel| async move {
+        self.unary(Repeat::Idempotent.with_id(), |channel| async move {
             AuthClient::new(channel).auth_disable(pb::AuthDisableRequest {}).await
         })
         .await
@@ -68,7 +68,7 @@ impl Client {
             options: Some(UserAddOptions { no_password: password.is_none() }),
             ..Default::default()
         };
-        self.unary(Repeat::Never, |channel| {
+        self.unary(Rules::WRITE_WITH_ID, |channel| {
             let request = request.clone();
             async move { AuthClient::new(channel).user_add(request).await }
         })
@@ -94,7 +94,7 @@ impl Client {
 
     /// Deletes a user. Fails with [`Reason::UserNotFound`] if the user does not exist.
     pub async fn user_delete(&self, name: &str) -> Result<pb::AuthUserDeleteResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| {
+        self.unary(Rules::WRITE_WITH_ID, |channel| {
             let request = pb::AuthUserDeleteRequest { name: name.to_owned() };
             async move { AuthClient::new(channel).user_delete(request).await }
         })
@@ -107,7 +107,7 @@ impl Client {
         name: &str,
         password: &str,
     ) -> Result<pb::AuthUserChangePasswordResponse, ClientError> {
-        self.unary(Repeat::Idempotent, |channel| {
+        self.unary(Repeat::Idempotent.with_id(), |channel| {
             let name = name.to_owned();
             let password = password.to_owned();
             let request = pb::AuthUserChangePasswordRequest { name, password, ..Default::default() };
@@ -123,7 +123,7 @@ impl Client {
         user: &str,
         role: &str,
     ) -> Result<pb::AuthUserGrantRoleResponse, ClientError> {
-        self.unary(Repeat::Idempotent, |channel| {
+        self.unary(Repeat::Idempotent.with_id(), |channel| {
             let request = pb::AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() };
             async move { AuthClient::new(channel).user_grant_role(request).await }
         })
@@ -136,7 +136,7 @@ impl Client {
         user: &str,
         role: &str,
     ) -> Result<pb::AuthUserRevokeRoleResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| {
+        self.unary(Rules::WRITE_WITH_ID, |channel| {
             let request = pb::AuthUserRevokeRoleRequest { name: user.to_owned(), role: role.to_owned() };
             async move { AuthClient::new(channel).user_revoke_role(request).await }
         })
@@ -145,7 +145,7 @@ impl Client {
 
     /// Adds a role without permissions.
     pub async fn role_add(&self, name: &str) -> Result<pb::AuthRoleAddResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| {
+        self.unary(Rules::WRITE_WITH_ID, |channel| {
             let request = pb::AuthRoleAddRequest { name: name.to_owned() };
             async move { AuthClient::new(channel).role_add(request).await }
         })
@@ -171,7 +171,7 @@ impl Client {
 
     /// Deletes a role, and revokes it from all users.
     pub async fn role_delete(&self, role: &str) -> Result<pb::AuthRoleDeleteResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| {
+        self.unary(Rules::WRITE_WITH_ID, |channel| {
             let request = pb::AuthRoleDeleteRequest { role: role.to_owned() };
             async move { AuthClient::new(channel).role_delete(request).await }
         })
@@ -187,7 +187,7 @@ impl Client {
     ) -> Result<pb::AuthRoleGrantPermissionResponse, ClientError> {
         let KeyRange { key, range_end } = keys;
         let perm = Permission { perm_type: allowed.into(), key, range_end };
-        self.unary(Repeat::Idempotent, |channel| {
+        self.unary(Repeat::Idempotent.with_id(), |channel| {
             let request =
                 pb::AuthRoleGrantPermissionRequest { name: role.to_owned(), perm: Some(perm.clone()) };
             async move { AuthClient::new(channel).role_grant_permission(request).await }
@@ -203,7 +203,7 @@ impl Client {
     ) -> Result<pb::AuthRoleRevokePermissionResponse, ClientError> {
         let KeyRange { key, range_end } = keys;
         let request = pb::AuthRoleRevokePermissionRequest { role: role.to_owned(), key, range_end };
-        self.unary(Repeat::Never, |channel| {
+        self.unary(Rules::WRITE_WITH_ID, |channel| {
             let request = request.clone();
             async move { AuthClient::new(channel).role_revoke_permission(request).await }
         })

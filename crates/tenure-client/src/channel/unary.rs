@@ -21,7 +21,10 @@ use super::{
     retries::{Repeat, RetryDecision, Rules, is_limited},
     write_id::{KnownSupport, Support, WriteId},
 };
-use crate::error::{ClientError, Outcome, Reason, reason::is_outdated_write_id};
+use crate::error::{
+    ClientError, Outcome, Reason,
+    reason::{is_misplaced_write_id, is_outdated_write_id},
+};
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -211,7 +214,19 @@ impl Call<'_> {
                 answer => answer,
             }
         };
-        let headers = answer.ok_or(RoundError::Silent)?.map_err(RoundError::Failed)?;
+        let headers = match answer.ok_or(RoundError::Silent)? {
+            Ok(headers) => headers,
+            Err(status) if self.id.is_none() || !is_misplaced_write_id(&status) => {
+                return Err(RoundError::Failed(status));
+            }
+            Err(_) if self.lost_at.is_some() || self.sent_count > 1 => return Err(RoundError::IgnoresId),
+            // The only attempt had no effect, so the write can go without an ID.
+            Err(_) => {
+                self.sent_count = 0;
+                self.rules.wants_id = false;
+                return Box::pin(self.round(link)).await;
+            }
+        };
         link.answered();
         if self.id.is_some() {
             self.known(link).set(Support::of(&headers));

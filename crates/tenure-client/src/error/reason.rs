@@ -322,6 +322,12 @@ pub(crate) fn is_outdated_write_id(status: &Status) -> bool {
     status.code() == Code::FailedPrecondition && status.message() == "tenure: the write ID is out of date"
 }
 
+/// Whether a member did not execute a write, because it takes no ID for this method. `a24bf995` takes none for users, roles and `Break`.
+pub(crate) fn is_misplaced_write_id(status: &Status) -> bool {
+    status.code() == Code::InvalidArgument
+        && status.message() == "tenure: this method does not support tenure-write-id"
+}
+
 /// Whether HTTP/2 guarantees that the server has not started a request. This happens around a GOAWAY, for example when a proxy reloads.
 pub(crate) fn is_unsent(status: &Status) -> bool {
     let mut causes = std::iter::successors(std::error::Error::source(status), |error| error.source());

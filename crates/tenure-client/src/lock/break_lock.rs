@@ -6,7 +6,7 @@ use tonic::Code;
 
 use super::queue::key_of_reason;
 use crate::{
-    channel::{Client, Repeat},
+    channel::{Client, Rules},
     claim_key::{claim_key, deletion},
     error::ClientError,
     kv::{Get, Put},
@@ -72,7 +72,7 @@ impl Client {
                 let request = request.clone();
                 async move { leases(channel).r#break(request).await }
             };
-            match self.unary(Repeat::Never, send).await {
+            match self.unary(Rules::WRITE_WITH_ID, send).await {
                 Err(error) if error.needs_upgrade() => {}
                 answer => return Ok(answer?.broken),
             }

@@ -323,6 +323,7 @@ impl leases_server::Leases for Leases {
         &self,
         request: Request<pb::BreakRequest>,
     ) -> Result<Response<pb::BreakResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
         let work = pin!(async {
             let claim = from_proto::break_claim(request, self.ctx.limits.max_request_bytes)?;
@@ -332,7 +333,7 @@ impl leases_server::Leases for Leases {
             }
             caller.subject().leases.push(claim.lease);
             let (header, broken) =
-                self.ctx.handle.break_claim(claim).await.map_err(|failure| self.failure(failure))?;
+                writer.break_claim(claim).await.map_err(|failure| self.failure(failure))?;
             caller.subject().revision = Some(header.revision);
             Ok(pb::BreakResponse { header: Some(self.ctx.header(header)), broken })
         });

@@ -21,16 +21,28 @@ static RECEIPTS: HeaderName = HeaderName::from_static("tenure-receipts");
 pub(super) static RECEIPT_COUNT: HeaderName = HeaderName::from_static("tenure-receipt-count");
 
 /// The methods that call [`Context::writer`].
-const METHODS: [&str; 9] = [
+const METHODS: [&str; 21] = [
     "/etcdserverpb.KV/Put",
     "/etcdserverpb.KV/DeleteRange",
     "/etcdserverpb.KV/Txn",
     "/etcdserverpb.Lease/LeaseGrant",
     "/etcdserverpb.Lease/LeaseRevoke",
+    "/etcdserverpb.Auth/AuthEnable",
+    "/etcdserverpb.Auth/AuthDisable",
+    "/etcdserverpb.Auth/UserAdd",
+    "/etcdserverpb.Auth/UserDelete",
+    "/etcdserverpb.Auth/UserChangePassword",
+    "/etcdserverpb.Auth/UserGrantRole",
+    "/etcdserverpb.Auth/UserRevokeRole",
+    "/etcdserverpb.Auth/RoleAdd",
+    "/etcdserverpb.Auth/RoleDelete",
+    "/etcdserverpb.Auth/RoleGrantPermission",
+    "/etcdserverpb.Auth/RoleRevokePermission",
     "/tenure.v1.Leases/Grant",
     "/tenure.v1.Leases/GrantReserved",
     "/tenure.v1.Leases/GrantHolderOnly",
     "/tenure.v1.Leases/Revoke",
+    "/tenure.v1.Leases/Break",
 ];
 
 pub(super) fn wants_count(headers: &HeaderMap) -> bool {

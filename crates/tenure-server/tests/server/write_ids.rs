@@ -42,6 +42,17 @@ async fn a_repeat_gets_the_first_response_and_another_request_with_the_same_id_d
 }
 
 #[tokio::test]
+async fn a_late_repeat_does_not_bring_a_deleted_user_back() {
+    let served = Served::start().await;
+    let mut auth = pb::auth_client::AuthClient::new(served.channel());
+    let add = pb::AuthUserAddRequest { name: "ann".into(), password: "secret".into(), ..Default::default() };
+    auth.user_add(once(add.clone())).await.unwrap();
+    auth.user_delete(pb::AuthUserDeleteRequest { name: "ann".into() }).await.unwrap();
+    auth.user_add(once(add)).await.unwrap();
+    assert!(auth.user_list(pb::AuthUserListRequest {}).await.unwrap().into_inner().users.is_empty());
+}
+
+#[tokio::test]
 async fn receipts_outlast_a_restart() {
     let served = Served::start().await;
     served.kv().put(once(put_of("a", "1"))).await.unwrap();

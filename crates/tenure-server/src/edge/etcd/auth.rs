@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::{from_proto, to_proto};
 use crate::auth::PASSWORD_LEN_MAX;
 use crate::calls::caller::Caller;
+use crate::driver::handle::Handle;
 use crate::edge::Context;
 use crate::edge::errors::{self, Invalid};
 use crate::telemetry::log_limiter::LogLimiter;
@@ -30,9 +31,10 @@ impl Auth {
         Auth { ctx }
     }
 
-    async fn change(&self, caller: &Caller, change: AuthChange) -> Result<Header, Status> {
+    /// `writer` has the write ID of the call, if there is one.
+    async fn change(&self, writer: &Handle, caller: &Caller, change: AuthChange) -> Result<Header, Status> {
         caller.note_admin_change(change.to_string());
-        let (header, ()) = self.ctx.handle.change_auth(change).await.map_err(errors::failure)?;
+        let (header, ()) = writer.change_auth(change).await.map_err(errors::failure)?;
         Ok(Some(self.ctx.header(header)))
     }
 
@@ -86,7 +88,8 @@ impl Auth {
             return Ok(pb::AuthenticateResponse { header: Some(self.ctx.header(header)), token });
         }
         let (text, token, ttl) = auth.tokens.generate();
-        let header = self.change(caller, AuthChange::Login { user: name, password, token, ttl }).await?;
+        let header =
+            self.change(handle, caller, AuthChange::Login { user: name, password, token, ttl }).await?;
         Ok(pb::AuthenticateResponse { header, token: text })
     }
 }
@@ -118,8 +121,9 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
-        let header = self.change(&caller, AuthChange::Enable).await?;
+        let header = self.change(&writer, &caller, AuthChange::Enable).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
@@ -127,8 +131,9 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
-        let header = self.change(&caller, AuthChange::Disable).await?;
+        let header = self.change(&writer, &caller, AuthChange::Disable).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
@@ -158,13 +163,14 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
         let pb::AuthUserAddRequest { name, password, options, hashed_password } = request.into_inner();
         let password = match options {
             Some(authpb::UserAddOptions { no_password: true }) => None,
             _ => Some(self.hash(password, &hashed_password).await?),
         };
-        let header = self.change(&caller, AuthChange::AddUser { name, password }).await?;
+        let header = self.change(&writer, &caller, AuthChange::AddUser { name, password }).await?;
         Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
@@ -191,8 +197,10 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
-        let header = self.change(&caller, AuthChange::DeleteUser { name: request.into_inner().name }).await?;
+        let header =
+            self.change(&writer, &caller, AuthChange::DeleteUser { name: request.into_inner().name }).await?;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
@@ -200,10 +208,11 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
         let pb::AuthUserChangePasswordRequest { name, password, hashed_password } = request.into_inner();
         let password = self.hash(password, &hashed_password).await?;
-        let header = self.change(&caller, AuthChange::SetPassword { name, password }).await?;
+        let header = self.change(&writer, &caller, AuthChange::SetPassword { name, password }).await?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
@@ -211,9 +220,10 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
         let pb::AuthUserGrantRoleRequest { user, role } = request.into_inner();
-        let header = self.change(&caller, AuthChange::GrantRole { user, role }).await?;
+        let header = self.change(&writer, &caller, AuthChange::GrantRole { user, role }).await?;
         Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
     }
 
@@ -221,9 +231,10 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
         let pb::AuthUserRevokeRoleRequest { name: user, role } = request.into_inner();
-        let header = self.change(&caller, AuthChange::RevokeRole { user, role }).await?;
+        let header = self.change(&writer, &caller, AuthChange::RevokeRole { user, role }).await?;
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
@@ -231,8 +242,10 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
-        let header = self.change(&caller, AuthChange::AddRole { name: request.into_inner().name }).await?;
+        let header =
+            self.change(&writer, &caller, AuthChange::AddRole { name: request.into_inner().name }).await?;
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
@@ -269,8 +282,10 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
-        let header = self.change(&caller, AuthChange::DeleteRole { name: request.into_inner().role }).await?;
+        let header =
+            self.change(&writer, &caller, AuthChange::DeleteRole { name: request.into_inner().role }).await?;
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }
 
@@ -278,10 +293,12 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
         let pb::AuthRoleGrantPermissionRequest { name: role, perm } = request.into_inner();
         let (range, access) = from_proto::permission(perm)?;
-        let header = self.change(&caller, AuthChange::GrantPermission { role, range, access }).await?;
+        let header =
+            self.change(&writer, &caller, AuthChange::GrantPermission { role, range, access }).await?;
         Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
     }
 
@@ -289,10 +306,11 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let caller = Caller::of(request.extensions());
         let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request.into_inner();
         let range = KeyRange::new(key, range_end);
-        let header = self.change(&caller, AuthChange::RevokePermission { role, range }).await?;
+        let header = self.change(&writer, &caller, AuthChange::RevokePermission { role, range }).await?;
         Ok(Response::new(pb::AuthRoleRevokePermissionResponse { header }))
     }
 }

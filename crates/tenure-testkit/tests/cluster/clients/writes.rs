@@ -35,6 +35,33 @@ fn a_write_survives_the_failure_of_its_member_and_is_applied_once() {
 }
 
 #[test]
+fn changes_of_roles_and_breaks_survive_the_failure_of_their_member_and_do_not_come_back() {
+    for is_break in [false, true] {
+        simulate(async move || {
+            let cluster = TestCluster::start(3).await;
+            let admin = cluster.admin();
+            let member = cluster.followers().await[0];
+            let mut members = cluster.members().to_vec();
+            members.sort_by_key(|other| *other != member);
+            let client = cluster.client_with("a", &members, Options::default());
+            let session = admin.session("holder").ttl(600 * SECOND).open().await.unwrap();
+            let lock = session.lock("l").acquire().await.unwrap();
+            put(&client, "before").await;
+            cluster.pause(member);
+            if is_break {
+                assert!(client.break_lock(b"l", session.id(), lock.token(), "").await.unwrap().is_some());
+            } else {
+                client.role_add("shop").await.unwrap();
+                client.role_delete("shop").await.unwrap();
+            }
+            cluster.resume(member);
+            sleep(5 * SECOND).await;
+            assert_eq!(admin.role_list().await.unwrap().roles, [""; 0]);
+        });
+    }
+}
+
+#[test]
 fn a_write_is_not_repeated_from_or_to_an_endpoint_that_drops_its_id() {
     for endpoints in [["drops", "passes"], ["passes", "drops"]] {
         simulate(async move || {
