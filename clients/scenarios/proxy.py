@@ -16,6 +16,8 @@ class Proxy:
     def __init__(self, targets: Iterable[str]) -> None:
         # If it is set, all connections share this rate.
         self.bytes_per_second: int | None = None
+        # Each response takes at least this many seconds.
+        self.response_delay = 0.0
         self.byte_count = 0
         self._link = threading.Lock()
         self._busy_until = 0.0
@@ -93,18 +95,20 @@ class Proxy:
         with client, suppress(OSError), socket.create_connection((host, int(port))) as server:
             self._sockets.update((client, server))
             if not self._is_down:
-                back = _spawn(self._copy, server, client)
+                back = _spawn(self._copy, server, client, self.response_delay)
                 self._copy(client, server)
                 back.join()
             self._sockets.difference_update((client, server))
 
-    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
+    def _copy(self, source: socket.socket, sink: socket.socket, delay: float = 0) -> None:
         with suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(4096 if self.bytes_per_second else 65536):
                 if self._to_lose and self._to_lose in data:
                     self._to_lose = None
                     break
+                if delay:
+                    time.sleep(delay)
                 self._is_open.wait()
                 if source in self._sockets:
                     self._transmit(len(data))
