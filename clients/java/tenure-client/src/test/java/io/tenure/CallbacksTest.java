@@ -1,13 +1,28 @@
 package io.tenure;
 
 import static io.tenure.support.Waiting.TIMEOUT;
+import static io.tenure.support.Waiting.eventually;
+import static io.tenure.support.Waiting.nextOf;
 import static io.tenure.support.Waiting.resultOf;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatCode;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledForJreRange;
@@ -56,17 +71,88 @@ class CallbacksTest extends ServerFixture {
     }
 
     @Test
-    @EnabledForJreRange(min = JRE.JAVA_9)
-    void anAcquisitionEndsWithItsLastStage() throws Exception {
+    void anAcquisitionEndsWithAnyOfItsStages() throws Exception {
         other.lock(name).acquire();
-        CompletableFuture<HeldLock> call = tenure.lock(name).acquireAsync();
-        CompletableFuture<Void> work = call.thenAccept(HeldLock::close);
-        awaitClaims(2);
-        call.thenRun(() -> {}).cancel(false);
-        assertThat(call).isNotDone();
-        work.completeExceptionally(new TimeoutException());
-        assertThat(call).isCancelled();
-        awaitClaims(1);
+        List<Consumer<CompletableFuture<?>>> waysToStop = Arrays.asList(
+                stage -> stage.cancel(false),
+                stage -> stage.completeExceptionally(new TimeoutException()),
+                stage -> assertThatThrownBy(() -> stage.get(1, TimeUnit.MILLISECONDS)).isInstanceOf(TimeoutException.class),
+                stage -> {
+                    Thread.currentThread().interrupt();
+                    assertThatThrownBy(stage::get).isInstanceOf(InterruptedException.class);
+                });
+        for (Consumer<CompletableFuture<?>> stop : waysToStop) {
+            CompletableFuture<HeldLock> call = tenure.lock(name).acquireAsync();
+            CompletableFuture<?> observer = call.whenComplete((held, error) -> {});
+            awaitClaims(2);
+            stop.accept(call.thenApply(Optional::of).thenApplyAsync(Optional::get));
+            assertThat(observer).isCompletedExceptionally();
+            awaitClaims(1);
+        }
+    }
+
+    @Test
+    void eachMethodForStagesPassesACancellationOn() throws Exception {
+        other.lock(name).acquire();
+        for (Method method : CompletionStage.class.getMethods()) {
+            if (method.getParameterCount() > 0) {
+                Object[] arguments = Stream.of(method.getParameterTypes()).map(CallbacksTest::idle).toArray();
+                CompletableFuture<HeldLock> call = tenure.lock(name).acquireAsync();
+                ((CompletableFuture<?>) method.invoke(call, arguments)).cancel(false);
+                assertThat(call).as(method.toString()).isCancelled();
+            }
+        }
+    }
+
+    /** Returns a stage that never completes, or a function or an executor that does nothing. */
+    private static Object idle(Class<?> type) {
+        return type.equals(CompletionStage.class) ? new CompletableFuture<>()
+                : Proxy.newProxyInstance(CallbacksTest.class.getClassLoader(), new Class<?>[] {type}, (self, method, arguments) -> null);
+    }
+
+    @Test
+    void aStageThatIsCancelledTooLateStillGetsTheLock() throws Exception {
+        BlockingQueue<Runnable> pool = new LinkedBlockingQueue<>();
+        CompletableFuture<Void> work = tenure.lock(name).acquireAsync().thenApplyAsync(held -> held, pool::add).thenAccept(HeldLock::close);
+        Runnable queued = nextOf(pool);
+        work.cancel(false);
+        assertThat(claims()).hasSize(1);
+        queued.run();
+        assertThat(claims()).isEmpty();
+    }
+
+    @Test
+    void aTimeoutWaitsForAFunctionThatPassesTheLockOn() {
+        // On a busy machine, the function can take too long.
+        eventually(() -> {
+            CompletableFuture<HeldLock> started = new CompletableFuture<>();
+            CompletableFuture<HeldLock> stage = tenure.lock(name).acquireAsync().thenApplyAsync(held -> {
+                started.complete(held);
+                LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(20));
+                return held;
+            });
+            try (HeldLock held = started.join()) {
+                assertThatCode(() -> assertThat(stage.get(0, TimeUnit.SECONDS)).isSameAs(held)).doesNotThrowAnyException();
+            }
+        });
+    }
+
+    @Test
+    void aTimeoutOfAStageLeavesTheLockToItsRunningFunction() throws Exception {
+        CompletableFuture<Boolean> gate = testEnded;
+        HeldLock rival = other.lock(name).acquire();
+        CompletableFuture<HeldLock> started = new CompletableFuture<>();
+        CompletableFuture<Void> work = tenure.lock(name).acquireAsync().thenAccept(held -> {
+            started.complete(held);
+            gate.join();
+            held.close();
+        });
+        rival.close();
+        HeldLock held = resultOf(started);
+        assertThatThrownBy(() -> work.get(1, TimeUnit.MILLISECONDS)).isInstanceOf(TimeoutException.class);
+        held.txn().put(name, "").commit();
+        gate.complete(true);
+        resultOf(work);
     }
 
     @Test
