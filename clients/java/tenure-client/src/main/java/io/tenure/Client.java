@@ -21,7 +21,6 @@ import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.leases.LeaseCalls;
 import io.tenure.internal.leases.LeaseFeed;
 import io.tenure.internal.leases.LeaseView;
-import io.tenure.internal.locks.Handle;
 import io.tenure.internal.locks.LeaseHandle;
 import io.tenure.internal.locks.NamedElection;
 import io.tenure.internal.locks.NamedLock;
@@ -81,19 +80,9 @@ final class Client implements Tenure, StopsWork {
     }
 
     @Override
-    public Lease grant(LeaseSpec spec) {
-        return Handle.ofBlockingCall(Tenure.super.grant(spec));
-    }
-
-    @Override
     public CompletableFuture<Lease> grantAsync(LeaseSpec spec) {
         GrantSpec grantSpec = heldGrantSpec(spec);
         return submitGrant(cancelled -> core.grants.grant(grantSpec).thenApply(this::handle));
-    }
-
-    @Override
-    public Lease grantWhenFree(LeaseSpec spec, Duration timeout) throws InterruptedException {
-        return Handle.ofBlockingCall(Tenure.super.grantWhenFree(spec, timeout));
     }
 
     @Override
@@ -101,7 +90,7 @@ final class Client implements Tenure, StopsWork {
         Arguments.require(!grantSpec(spec).request.getResource().isEmpty(), "the lease has no resource to wait for; use grant");
         long nanos = Arguments.nanos("timeout", timeout);
         GrantSpec grantSpec = grantSpec(nanos == 0 ? spec : spec.queued());
-        return submitGrant(cancelled -> LeaseHandle.grantWhenFree(core, grantSpec, nanos, cancelled));
+        return submitGrant(cancelled -> LeaseHandle.grantWhenFree(sessions, grantSpec, nanos, cancelled));
     }
 
     private CompletableFuture<Lease> submitGrant(Function<CompletableFuture<Void>, CompletableFuture<Lease>> grant) {
@@ -109,11 +98,6 @@ final class Client implements Tenure, StopsWork {
         return loop.submit(
                 cancelled -> grant.apply(cancelled).thenApply(lease -> handTo(caller, Collections.singletonList(lease)).get(0)),
                 Client::discard);
-    }
-
-    @Override
-    public List<Lease> grantAll(List<LeaseSpec> specs) {
-        return Tenure.super.grantAll(specs).stream().map(Handle::ofBlockingCall).collect(Collectors.toList());
     }
 
     @Override
@@ -159,7 +143,7 @@ final class Client implements Tenure, StopsWork {
     }
 
     private Lease handle(HeldLease lease) {
-        return new LeaseHandle(core, lease);
+        return new LeaseHandle(sessions, lease);
     }
 
     private static List<Lease> handTo(Thread caller, List<Lease> leases) {
@@ -273,7 +257,7 @@ final class Client implements Tenure, StopsWork {
         return loop.submit(cancelled -> core.store.revision(keyRange).thenApply(now -> {
             Arguments.require(afterRevision <= now.getRevision(), "the cluster has not reached revision " + afterRevision + " yet");
             long revision = afterRevision == 0 ? now.getRevision() : afterRevision;
-            return KeyFeed.start(loop, watches, keyRange, now.getClusterId(), revision, listener);
+            return KeyFeed.start(loop, watches, keyRange, now.getClusterId(), revision, null, listener);
         }), Watch::close);
     }
 

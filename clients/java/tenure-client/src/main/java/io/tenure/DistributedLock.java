@@ -8,8 +8,8 @@ import org.jspecify.annotations.Nullable;
 /**
  * Describes a fair lock. It is immutable, cheap to create, and holds nothing itself.
  *
- * <p>Each acquisition has its own place in the queue, so a holder that acquires again waits for itself. Use {@link HeldLock#reenter} or
- * {@link #asJavaLock} for re-entry. A call that times out, is interrupted or is cancelled gives its place up.
+ * <p>Each acquisition has its own place in the queue. A call that times out, is interrupted or is cancelled gives its place up. For nested
+ * calls, use {@link #asJavaLock} or {@link HeldLock#reenter}.
  */
 public interface DistributedLock {
     /** Returns the read side of this lock. Shared holders hold it together, and wait for earlier exclusive requests. */
@@ -35,7 +35,15 @@ public interface DistributedLock {
     /** Returns a lock that is lost and released this long after each acquisition, even if its holder still works. */
     DistributedLock expireAfter(Duration limit);
 
-    /** Waits for the lock without a time limit, also through outages. */
+    /**
+     * Waits for the lock without a time limit, also through outages.
+     *
+     * <p>A thread owns a lock that it holds through {@link #asJavaLock}, {@link Election#lead}, an annotation or
+     * {@link HeldLock#coverWork()}. If it owns the shared side and asks for that side again, this call re-enters. Any other
+     * {@link HeldLock} may have moved to another thread, so this call waits for it, and logs a warning after 5 s.
+     *
+     * @throws IllegalMonitorStateException if the thread would wait for a lock that it owns
+     */
     default HeldLock acquire() throws InterruptedException {
         return Blocking.await(this::acquireAsync);
     }
@@ -62,11 +70,12 @@ public interface DistributedLock {
     }
 
     /**
-     * Like {@link #acquire()}, without blocking. To stop waiting, cancel this future, or call {@code orTimeout} on it. A timeout or an
-     * interrupt of its {@code get} cancels it too. The {@code get} of a dependent stage does not.
+     * Like {@link #acquire()}, without blocking. The call is cancelled if you stop waiting for this future, or for a stage that you have
+     * chained to it: with {@code cancel}, {@code orTimeout}, or a timeout or an interrupt of {@code get}. If the lock is already acquired,
+     * your functions still run, and must close it.
      *
-     * <p>On Java 9 and later, the call also stops if all stages that directly depend on it end first. But if a stage times out between the
-     * acquisition and its own start, nobody closes the lock. So prefer {@link #acquireAsync(Duration)}.
+     * <p>Other futures cannot cancel the call, such as a {@code copy}, the result of {@code allOf}, or a stage whose function has returned
+     * this future. With these, use {@link #acquireAsync(Duration)}.
      */
     CompletableFuture<HeldLock> acquireAsync();
 
@@ -86,9 +95,16 @@ public interface DistributedLock {
      * <p>An upgrade from shared to exclusive succeeds only if the thread is the only holder. The lock keeps its token, and stays exclusive
      * until the last unlock.
      *
-     * <p>A call for both held and new names waits for the new ones. It fails if it finds a cycle with another caller, or if others have
-     * waited for this thread for 30 s while its own wait has made no progress. After a success, the names have
-     * {@linkplain HeldLock#token(String) different tokens}, and {@link HeldLock#token()} returns the lowest.
+     * <p>A call for both held and new names waits for the new ones. After a success, the names have
+     * {@linkplain HeldLock#token(String) different tokens}, and {@link HeldLock#token()} returns the lowest. It fails in these cases:
+     *
+     * <ul>
+     *   <li>It and another call for several names wait for each other. The client detects that within about 2 s.
+     *   <li>It has no timeout, others have queued behind the thread for 30 s, and the queues in which it waits have not moved. This ends
+     *       the cycles that the client cannot detect, such as those of three threads or among permits. {@code tryLock} and
+     *       {@code @TenureLock} use their own timeout instead.
+     *   <li>On etcd, it waits for a thread of the same client, while another thread of that client waits for it. It then fails within 1 s.
+     * </ul>
      */
     default ThreadLock asUpgradableLock() {
         return asJavaLock();

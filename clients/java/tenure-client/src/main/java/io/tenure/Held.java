@@ -27,7 +27,10 @@ public interface Held {
     /** Calls back each time it comes at risk, and at once if it is at risk now. A loss can come without this warning. */
     Subscription onAtRisk(Runnable callback);
 
-    /** Calls back once when it is lost, and at once if it is lost already. A release is no loss. */
+    /**
+     * Calls back once when it is lost, and at once if it is lost already. A release is no loss. The client logs the loss first. A slow
+     * logger delays the callback by at most 0.5 s, and does not delay the interrupts after a loss.
+     */
     Subscription onLost(Consumer<? super Loss> callback);
 
     /** Starts a transaction that has an effect only while this is held. Otherwise, it fails with a {@link LeaseLostException}. */

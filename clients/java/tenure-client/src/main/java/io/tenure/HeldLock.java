@@ -31,7 +31,7 @@ public interface HeldLock extends Held, AutoCloseable {
 
     /**
      * Asks {@link Tenure#close} to interrupt the calling thread, until this handle or the result is closed. Without this call, a closing
-     * client only waits for the lock's release.
+     * client only waits for the lock's release. The thread {@linkplain DistributedLock#acquire() owns} the lock during that time.
      *
      * @throws ClosedException if the client is closing, unless this thread or this acquisition already has such work
      */

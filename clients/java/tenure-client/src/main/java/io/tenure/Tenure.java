@@ -52,14 +52,15 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discover
     long metric(Metric metric);
 
     /**
-     * Stops the work that the library runs, and releases all locks and leases. Without this call, others must wait for the TTL.
+     * Stops the work that the library runs, and ends the client. It never releases a lock that the program has not released.
      *
-     * <p>It first interrupts leader loops and annotated methods. It waits for them, and for the release of locks and of leases on
+     * <p>It first interrupts leader loops and annotated methods. It waits for them, and for the release of all locks and of leases on
      * resources, for at most the {@linkplain TenureBuilder#closeTimeout close timeout}. The client still works during that time. It then
-     * reports all locks and leases as lost, releases them within the request timeout, and ends the threads. A lock whose work still runs is
-     * not released, but expires.
+     * reports all locks and leases as lost. Locks and leases on resources that are still held expire. It revokes the other leases within
+     * the request timeout, and ends the threads.
      *
-     * <p>It does not wait for what its caller has acquired with a blocking call, unless a handle from {@link HeldLock#reenter} is open.
+     * <p>It does not wait for a leader or an annotated method that has called it, for a lock whose callback has called it, or for the
+     * locks of a thread that is in {@link System#exit}.
      */
     @Override
     void close();

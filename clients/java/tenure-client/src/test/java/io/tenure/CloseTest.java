@@ -19,12 +19,12 @@ import org.junit.jupiter.api.Test;
 class CloseTest extends ServerFixture {
     @Test
     void closingRevokesTheSessionsAndEndsAllCalls() throws Exception {
-        HeldLock held = tenure.lock(name).acquire();
+        other.lock(name).acquire();
         Lease lease = tenure.grant(LeaseSpec.ttl(LONG));
         long detached = tenure.grantDetached(LeaseSpec.ttl(LONG)).id();
         Watch watch = tenure.watch(name, event -> {});
         CompletableFuture<Loss> loss = new CompletableFuture<>();
-        held.onLost(loss::complete);
+        lease.onLost(loss::complete);
         CompletableFuture<HeldLock> waiter = tenure.lock(name).acquireAsync();
         awaitClaims(2);
 
@@ -36,20 +36,21 @@ class CloseTest extends ServerFixture {
         resultOf(watch.ended());
         assertThatThrownBy(() -> resultOf(waiter)).isInstanceOf(ClosedException.class);
         assertFails(ClosedException.class, "build a new one", () -> tenure.get(name));
-        assertThatThrownBy(held::close).isInstanceOf(LockLostException.class);
         lease.close();
     }
 
     @Test
     void aCallbackThatIsAddedAfterwardsLearnsOfTheLoss() throws Exception {
-        HeldLock held = tenure.lock(name).acquire();
-        tenure.close();
+        Tenure client = client(settings().closeTimeout(ofMillis(50)));
+        HeldLock held = client.lock(name).acquire();
+        client.close();
         assertThat(lossOf(held).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
+        assertThatThrownBy(held::close).isInstanceOf(LockLostException.class);
     }
 
     @Test
     void theRevocationDoesNotWaitBehindOtherCalls() throws Exception {
-        tenure.lock(name).acquire();
+        tenure.grant(LeaseSpec.ttl(LONG).key(name + "/key", ""));
         proxy.delay(ofMillis(200));
         // These would take longer than the request timeout.
         List<CompletableFuture<?>> backlog = new ArrayList<>();
@@ -73,7 +74,7 @@ class CloseTest extends ServerFixture {
 
     @Test
     void closingEndsWithoutACluster() throws Exception {
-        Tenure client = client(settings().requestTimeout(ofSeconds(1)));
+        Tenure client = client(settings().requestTimeout(ofSeconds(1)).closeTimeout(ofMillis(50)));
         HeldLock held = client.lock(name).acquire();
         proxy.silence();
         client.close();

@@ -270,9 +270,11 @@ class FullHeapTest extends ServerFixture {
                 }
                 assertThatThrownBy(waiter::join).hasMessageContaining("ran out of memory");
                 // This also shows that the first session is no longer renewed.
-                lock.acquire().txn().put("key", "").commit();
-                nextOf(changes);
-                awaitRenewals(client, 1);
+                try (HeldLock held = lock.acquire()) {
+                    held.txn().put("key", "").commit();
+                    nextOf(changes);
+                    awaitRenewals(client, 1);
+                }
             }
         }
 

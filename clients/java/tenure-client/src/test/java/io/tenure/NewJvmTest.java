@@ -141,7 +141,7 @@ class NewJvmTest extends ServerFixture {
             eventually(() -> assertThat(threadsBesides(before)).isEmpty());
             System.gc();
 
-            try (Tenure client = Tenure.builder().sessionTtl(LONG).requestTimeout(TIMEOUT).build()) {
+            try (Tenure client = Tenure.builder().sessionTtl(LONG).requestTimeout(TIMEOUT).closeTimeout(Duration.ZERO).build()) {
                 CompletableFuture<?>[] locks = new CompletableFuture<?>[1000];
                 Arrays.setAll(locks, i -> client.lock("threads/" + i).acquireAsync().thenAccept(held -> held.onLost(loss -> {})));
                 resultOf(CompletableFuture.allOf(locks));

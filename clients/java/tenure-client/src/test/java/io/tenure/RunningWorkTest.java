@@ -46,14 +46,15 @@ class RunningWorkTest extends ServerFixture {
         DistributedLock read = client.lock(name).shared();
         HeldLock byHand = read.acquire();
         HeldLock covered = read.acquire();
-        read.acquire();
+        HeldLock finished = read.acquire();
         CompletableFuture<HeldLock> waiter = client.lock(name).acquireAsync();
         awaitClaims(4);
         CountDownLatch told = new CountDownLatch(1);
         Background.start(() -> covered.coverWork(told::countDown)).join();
+        finished.close();
         client.close();
         told.await();
-        assertThat(claims()).extracting(KeyValue::createRevision).containsExactly(covered.token());
+        assertThat(claims()).extracting(KeyValue::createRevision).containsExactlyInAnyOrder(byHand.token(), covered.token());
         assertThat(lossOf(covered).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
         assertThat(lossOf(byHand).kind()).isEqualTo(Loss.Kind.CLIENT_CLOSED);
         assertThatThrownBy(() -> resultOf(waiter)).isInstanceOf(ClosedException.class);
@@ -83,20 +84,25 @@ class RunningWorkTest extends ServerFixture {
     }
 
     @Test
-    void whatTheClosingThreadHasOnlyAskedForIsLeftToExpire() throws Exception {
-        Tenure client = client(settings().closeTimeout(ofMillis(50)));
-        resultOf(client.lock(name + "/async").acquireAsync());
-        resultOf(client.election(name + "/campaign").campaignAsync("a"));
-        try (HeldLock held = client.lock(name + "/reentered").acquire()) {
-            held.reenter();
-        }
+    void closeWaitsForALockThatItsThreadHasPassedToAWorker() throws Exception {
+        Tenure client = client(settings().closeTimeout(LONG));
+        HeldLock held = client.lock(name).acquire();
+        Background<?> worker = Background.start(() -> {
+            eventually(() -> assertThatThrownBy(() -> client.lock(name + "-new").acquire().close()).isInstanceOf(ClosedException.class));
+            try (HeldLock own = held) {
+                return own.txn().put(name, "saved").commit();
+            }
+        });
         client.close();
-        assertThat(claims()).hasSize(3);
+        worker.join();
+        assertThat(ownLeases()).isEmpty();
     }
 
     @Test
-    void whatTheClosingThreadHasAcquiredItselfIsReleased() throws Exception {
-        Tenure client = client(settings().closeTimeout(LONG));
+    void whatTheClosingThreadHasNotReleasedIsLeftToExpire() throws Exception {
+        Tenure client = client(settings().closeTimeout(ofMillis(50)));
+        resultOf(client.lock(name + "/async").acquireAsync());
+        resultOf(client.election(name + "/campaign").campaignAsync("a"));
         client.lock(name + "/a").acquire().reenter().close();
         client.lock(name + "/b").acquire(LONG);
         client.lock(name + "/c").tryAcquire();
@@ -106,9 +112,8 @@ class RunningWorkTest extends ServerFixture {
         client.grant(resource("/g"));
         client.grantWhenFree(resource("/h"), LONG);
         client.grantAll(singletonList(resource("/i")));
-        assertThat(claims()).hasSize(9);
         client.close();
-        assertThat(ownLeases()).isEmpty();
+        assertThat(claims()).hasSize(11);
     }
 
     @Test
@@ -241,6 +246,12 @@ class RunningWorkTest extends ServerFixture {
     }
 
     @Test
+    void aShutdownHookDoesNotWaitForAHolderThatExits() throws Exception {
+        Jvm.run(ExitingLeader.class, server.endpoint(), name, "by hand");
+        assertThat(claims()).hasSize(1);
+    }
+
+    @Test
     void onlyRunningWorkMayStartMoreWork() throws Exception {
         Tenure client = client(settings().closeTimeout(LONG));
         CountDownLatch started = new CountDownLatch(1);
@@ -275,6 +286,10 @@ class RunningWorkTest extends ServerFixture {
         public static void main(String[] arguments) throws InterruptedException {
             Tenure client = Tenure.builder().endpoints(arguments[0]).requestTimeout(TIMEOUT).sessionTtl(LONG).closeTimeout(LONG).build();
             Runtime.getRuntime().addShutdownHook(new Thread(client::close));
+            if (arguments.length > 2) {
+                client.election(arguments[1]).campaign("a");
+                System.exit(0);
+            }
             client.election(arguments[1]).lead("a", leadership -> System.exit(0));
         }
     }

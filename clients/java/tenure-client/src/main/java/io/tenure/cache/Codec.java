@@ -34,6 +34,9 @@ public interface Codec<V> {
      *
      * <p>Types of {@code java.time} and dates become ISO 8601, and byte arrays become Base64. It ignores transient fields, unknown fields
      * and all annotations. For those, pass your own JSON library to {@link #of}.
+     *
+     * <p>It refuses to read a number that does not fit the declared integer type. If the declared type is {@code Object}, the number must
+     * fit a {@code Long} or a {@code Double}. In both cases, it may have at most 2,000 characters.
      */
     static <V> Codec<V> exact(Class<V> type) {
         return new JsonCodec<>(type);

@@ -9,7 +9,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * A map in the cluster whose entries can expire. It is thread-safe. An entry is an ordinary key: the prefix of the map, followed by the key
- * in these calls. Keys and values are never null.
+ * in these calls. Keys and values are never null. The claims of locks below the prefix are not entries.
  *
  * <p>A TTL is at least 100 ms, or {@link #NO_EXPIRY}. An entry with a TTL has a lease of its own, and outlives the program. The map revokes
  * this lease when it overwrites or removes the entry. Each write is atomic, survives a failover, and is applied once. If no member
@@ -114,7 +114,7 @@ public interface ExpiringMap<V> {
     /** Like {@link #touch}, without blocking. */
     CompletableFuture<Boolean> touchAsync(String key);
 
-    /** Returns the number of entries in the cluster. */
+    /** Returns the number of entries in the cluster. It reads all their keys, but no values. */
     default long size() {
         return Blocking.join(sizeAsync());
     }

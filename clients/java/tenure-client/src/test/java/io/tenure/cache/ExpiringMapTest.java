@@ -6,6 +6,7 @@ import static io.tenure.support.Waiting.resultOf;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.HeldLock;
 import io.tenure.InvalidArgumentException;
 import io.tenure.LeaseFilter;
 import io.tenure.LeaseSpec;
@@ -49,6 +50,43 @@ class ExpiringMapTest extends SharedServer {
         assertThat(map.size()).isEqualTo(1);
         assertThat(map.remove("a", "4")).isTrue();
         assertThat(map.containsKey("a")).isFalse();
+    }
+
+    @Test
+    void theKeysOfALockAreNoEntries() throws Exception {
+        ExpiringMap<String> map = tenure.map("orders/", Codec.text());
+        BlockingQueue<String> changes = new LinkedBlockingQueue<>();
+        map.put("17", "open", HOUR);
+        try (Watch watch = map.watch((key, value) -> changes.add(key + "=" + value));
+                CachedMap<String> cached = map.cached(CacheOptions.maxAge(HOUR))) {
+            other.lock("orders/18").acquire();
+            server.run("lock", "break", "orders/18", "--reason", "it hangs");
+            try (HeldLock held = other.lock("orders/17").acquire()) {
+                String claim = other.list(held.name() + "/").get(0).key().substring("orders/".length());
+                assertThat(map.entries()).containsOnlyKeys("17");
+                assertThat(map.size()).isOne();
+                assertThat(map.get(claim)).isNull();
+                map.put("17", "paid");
+                assertThat(cached.get("17")).isEqualTo("paid");
+                assertThat(cached.containsKey(claim)).isFalse();
+                assertThat(cached.cache().list("orders/")).hasSize(1);
+            }
+            map.remove("17");
+            assertThat(nextOf(changes)).isEqualTo("17=paid");
+            assertThat(nextOf(changes)).isEqualTo("17=null");
+            assertThat(watch.ended()).isNotDone();
+        }
+    }
+
+    @Test
+    void aLargeMapCountsEachEntryOnce() throws Exception {
+        ExpiringMap<String> map = tenure.map("counted/", Codec.text());
+        CompletableFuture.allOf(IntStream.range(0, 2100).mapToObj(i -> map.putAsync("key" + i, "", ExpiringMap.NO_EXPIRY))
+                .toArray(CompletableFuture<?>[]::new)).join();
+        try (HeldLock held = other.lock("counted/key2").acquire()) {
+            assertThat(map.size()).isEqualTo(2100);
+            held.check();
+        }
     }
 
     @Test

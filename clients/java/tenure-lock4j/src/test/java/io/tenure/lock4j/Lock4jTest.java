@@ -83,7 +83,7 @@ class Lock4jTest {
         application.run(context -> {
             Orders orders = context.getBean(Orders.class);
             orders.post(() -> orders.pay(18, () -> orders.pay(18, () -> {})));
-            assertThat(other.lock("lock4j:orders#18").tryAcquire()).isNotNull();
+            other.lock("lock4j:orders#18").tryAcquire().close();
             assertThatThrownBy(() -> orders.post(() -> {})).isInstanceOf(LockFailureException.class);
         });
     }
@@ -97,8 +97,10 @@ class Lock4jTest {
                 assertThat(other.lock("lock4j:orders#17").tryAcquire()).isNull();
                 assertThat(other.leases(LeaseFilter.live().resource("lock4j:orders#17")).get(0).holder()).startsWith("shop@");
             });
-            assertThat(other.lock("lock4j:orders#17").tryAcquire()).isNotNull();
-            assertThatThrownBy(() -> orders.pay(17, () -> {})).isInstanceOf(LockFailureException.class);
+            try (HeldLock rival = other.lock("lock4j:orders#17").tryAcquire()) {
+                assertThat(rival).isNotNull();
+                assertThatThrownBy(() -> orders.pay(17, () -> {})).isInstanceOf(LockFailureException.class);
+            }
         });
     }
 
@@ -141,13 +143,14 @@ class Lock4jTest {
     void theClientIsClosedAfterTheBeansOfTheApplication() {
         CompletableFuture<Runnable> lastTask = new CompletableFuture<>();
         AtomicBoolean wasHeld = new AtomicBoolean();
-        application.withBean(DisposableBean.class, () -> () -> lastTask.join().run()).run(context -> {
+        ApplicationContextRunner hasty = application.withPropertyValues("tenure.close-timeout=50ms");
+        hasty.withBean(DisposableBean.class, () -> () -> lastTask.join().run()).run(context -> {
             Orders orders = context.getBean(Orders.class);
             lastTask.complete(() -> orders.pay(19, () -> wasHeld.set(other.lock("lock4j:orders#19").tryAcquire() == null)));
             context.getBean(LockTemplate.class).lock("forgotten");
         });
         assertThat(wasHeld).isTrue();
-        assertThat(other.lock("forgotten").tryAcquire()).isNotNull();
+        assertThat(other.lock("forgotten").tryAcquire()).as("a lock that was not released").isNull();
     }
 
     @Test
@@ -171,6 +174,7 @@ class Lock4jTest {
             assertThat(executor.releaseLock("extended", "", executor.acquire("extended", "", expire, 0))).isTrue();
             assertThat(held.remaining()).isGreaterThan(Duration.ofMinutes(1));
         }
+        assertThat(executor.releaseLock("extended", "", held)).isTrue();
     }
 
     @Test

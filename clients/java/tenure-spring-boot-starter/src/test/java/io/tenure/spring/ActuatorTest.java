@@ -3,6 +3,7 @@ package io.tenure.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.micrometer.core.instrument.MeterRegistry;
+import io.tenure.HeldLock;
 import io.tenure.Metric;
 import io.tenure.Tenure;
 import io.tenure.spring.integration.TenureLockRegistry;
@@ -32,7 +33,7 @@ class ActuatorTest {
         new ApplicationContextRunner().withUserConfiguration(Everything.class)
                 .withPropertyValues("tenure.endpoints=" + server.endpoint(), "tenure.request-timeout=60s", "tenure.session-ttl=5m")
                 .run(context -> {
-                    context.getBean(Tenure.class).lock("a").acquire();
+                    HeldLock held = context.getBean(Tenure.class).lock("a").acquire();
                     assertThat(read(context.getBean("healthEndpoint"), "healthForPath('tenure').status.code")).isEqualTo("UP");
                     MeterRegistry meters = context.getBean(MeterRegistry.class);
                     assertThat(meters.get("tenure.client.locks.held").gauge().value()).isEqualTo(1);
@@ -41,6 +42,7 @@ class ActuatorTest {
                     assertThat(meters.getMeters()).filteredOn(meter -> meter.getId().getName().startsWith("tenure."))
                             .hasSize(Metric.values().length - 1);
                     assertThat(context).hasSingleBean(TenureLockRegistry.class).hasSingleBean(TenureLockProvider.class);
+                    held.close();
                 });
     }
 

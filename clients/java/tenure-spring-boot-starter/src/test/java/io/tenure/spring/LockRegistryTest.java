@@ -45,7 +45,7 @@ class LockRegistryTest {
             locks.expireUnusedOlderThan(-1);
             assertThat(second.lock("shop/17").tryAcquire()).isNull();
             locks.obtain("17").unlock();
-            assertThat(second.lock("shop/17").tryAcquire()).isNotNull();
+            second.lock("shop/17").tryAcquire().close();
         });
     }
 
@@ -72,6 +72,7 @@ class LockRegistryTest {
         assertThat(List.of("Aa", "a/b", "a/", "a//b")).allMatch(name -> registry.obtain(name).tryLock());
         assertThat(List.of("BB", "a", "a/b/c", ""))
                 .allMatch(name -> CompletableFuture.supplyAsync(registry.obtain(name)::tryLock, task -> new Thread(task).start()).join());
+        List.of("Aa", "a/b", "a/", "a//b").forEach(name -> registry.obtain(name).unlock());
     }
 
     @Test
@@ -113,5 +114,7 @@ class LockRegistryTest {
         second.lock("locks/brief").acquire(Duration.ofMinutes(1)).close();
         assertThat(lock.held().isHeld()).isTrue();
         assertThatThrownBy(() -> tryLock.invoke(lock, Duration.ZERO, null)).hasCauseInstanceOf(InvalidArgumentException.class);
+        lock.unlock();
+        lock.unlock();
     }
 }

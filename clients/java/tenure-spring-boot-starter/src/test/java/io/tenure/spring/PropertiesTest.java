@@ -43,7 +43,7 @@ class PropertiesTest {
     void theSessionHasTheNameOfTheApplication() {
         Applications.on(server).withPropertyValues("spring.application.name=shop").run(context -> {
             Tenure tenure = context.getBean(Tenure.class);
-            tenure.lock("a").acquire();
+            tenure.lock("a").acquire().close();
             LeaseInfo session = tenure.leases(LeaseFilter.live()).get(0);
             assertThat(session.holder()).startsWith("shop@");
             assertThat(session.ttl()).hasMinutes(5);

@@ -79,7 +79,7 @@ class ShutdownTest {
 
     @Test
     void closingRevokesTheSession() {
-        Applications.on(SERVER).run(context -> context.getBean(Tenure.class).lock("forgotten").acquire());
+        Applications.on(SERVER).run(context -> context.getBean(Tenure.class).lock("released").acquire().close());
         try (Tenure other = Applications.client(SERVER)) {
             assertThat(other.leases(LeaseFilter.live())).isEmpty();
         }

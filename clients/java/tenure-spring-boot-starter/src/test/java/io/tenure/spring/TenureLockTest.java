@@ -12,6 +12,7 @@ import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.testing.TenureServer;
 import java.io.IOException;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
@@ -99,7 +100,9 @@ class TenureLockTest {
                 assertThat(other.lock("orders/17").tryAcquire()).isNull();
                 return CurrentLock.get().token();
             });
-            assertThat(other.lock("orders/17").tryAcquire().token()).isGreaterThan(token);
+            try (HeldLock next = other.lock("orders/17").tryAcquire()) {
+                assertThat(next.token()).isGreaterThan(token);
+            }
             assertThatThrownBy(CurrentLock::get).isInstanceOf(IllegalStateException.class);
         });
     }
@@ -127,13 +130,14 @@ class TenureLockTest {
     @Test
     void takesSharedLocksPermitsAndSeveralNames() {
         run(orders -> {
-            other.lock("catalog").shared().acquire();
+            HeldLock reader = other.lock("catalog").shared().acquire();
             orders.read();
-            other.lock("exports").permits(2).acquire();
+            HeldLock first = other.lock("exports").permits(2).acquire();
             orders.export();
-            other.lock("exports").permits(2).acquire();
+            HeldLock second = other.lock("exports").permits(2).acquire();
             assertThatThrownBy(orders::export).isInstanceOf(LockTimeoutException.class);
             orders.transfer(2, 1, () -> assertThat(other.list("accounts/")).hasSize(2));
+            List.of(reader, first, second).forEach(HeldLock::close);
         });
     }
 

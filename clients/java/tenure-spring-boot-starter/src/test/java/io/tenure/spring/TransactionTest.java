@@ -118,7 +118,7 @@ class TransactionTest {
                     counter.change(this::increment);
                     assertThat(other.lock("counter").tryAcquire()).isNull();
                 });
-                assertThat(other.lock("counter").tryAcquire()).isNotNull();
+                other.lock("counter").tryAcquire().close();
             });
         }
     }
@@ -176,11 +176,13 @@ class TransactionTest {
                     assertThat(other.lock("counter").shared().tryAcquire()).isNull();
                 });
                 assertThat(other.list("accounts/")).isEmpty();
-                assertThat(other.lock("counter").shared().tryAcquire()).isNotNull();
+                HeldLock reader = other.lock("counter").shared().tryAcquire();
+                assertThat(reader).isNotNull();
                 assertThatThrownBy(() -> outer.executeWithoutResult(status -> {
                     counter.read();
                     counter.change(this::increment);
                 })).isInstanceOf(LockTimeoutException.class).hasMessageContaining("deadlock");
+                reader.close();
             });
         }
     }

@@ -31,7 +31,8 @@ public final class CacheCalls implements Caches {
     @Override
     public CompletableFuture<Cache> cacheAsync(String prefix, CacheOptions options) {
         ByteString bytes = Arguments.text("prefix", prefix);
-        return core.loop.submit(cancelled -> CacheHandle.open(core, entries, bytes, options).thenApply(cache -> cache), Cache::closeAsync);
+        return core.loop.submit(
+                cancelled -> CacheHandle.open(core, entries, bytes, options, false).thenApply(cache -> cache), Cache::closeAsync);
     }
 
     @Override

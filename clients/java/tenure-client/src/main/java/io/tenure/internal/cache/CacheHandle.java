@@ -30,23 +30,26 @@ final class CacheHandle implements Cache {
     private final Core core;
     private final Entries entries;
     private final Mirror mirror;
+    /** Hides the keys of locks. */
+    private final boolean isOfMap;
     private final Map<ByteString, Fill> fills = new HashMap<>();
 
-    private CacheHandle(Core core, Entries entries, Mirror mirror) {
+    private CacheHandle(Core core, Entries entries, Mirror mirror, boolean isOfMap) {
         this.core = core;
         this.entries = entries;
         this.mirror = mirror;
+        this.isOfMap = isOfMap;
         Futures.always(mirror.closed, () -> {
             new ArrayList<>(fills.values()).forEach(fill -> fill.result.completeExceptionally(mirror.closedError()));
         });
     }
 
-    static CompletableFuture<CacheHandle> open(Core core, Entries entries, ByteString prefix, CacheOptions options) {
+    static CompletableFuture<CacheHandle> open(Core core, Entries entries, ByteString prefix, CacheOptions options, boolean isOfMap) {
         Arguments.present("options", options);
         Arguments.require(!options.isStrict() || !prefix.isEmpty(), "a strict cache needs a prefix that is not empty");
         return Mirror.open(core, prefix, options).thenApply(mirror -> {
             entries.register(mirror);
-            return new CacheHandle(core, entries, mirror);
+            return new CacheHandle(core, entries, mirror, isOfMap);
         });
     }
 
@@ -67,7 +70,12 @@ final class CacheHandle implements Cache {
     /** The view may run on the loop. */
     <T extends @Nullable Object> CompletableFuture<T> read(KeyRange keyRange, Function<List<io.tenure.etcd.KeyValue>, T> view) {
         List<io.tenure.etcd.KeyValue> hit = mirror.peek(keyRange);
-        return hit != null ? completedFuture(view.apply(hit)) : core.loop.submit(() -> mirror.read(keyRange).thenApply(view));
+        return hit != null ? completedFuture(view.apply(visible(hit)))
+                : core.loop.submit(() -> mirror.read(keyRange).thenApply(found -> view.apply(visible(found))));
+    }
+
+    private List<io.tenure.etcd.KeyValue> visible(List<io.tenure.etcd.KeyValue> found) {
+        return isOfMap ? LockKeys.entriesIn(found) : found;
     }
 
     private ByteString inside(ByteString key) {

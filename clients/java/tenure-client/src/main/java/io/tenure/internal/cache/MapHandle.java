@@ -1,6 +1,7 @@
 package io.tenure.internal.cache;
 
 import com.google.protobuf.ByteString;
+import io.tenure.CompactedException;
 import io.tenure.Watch;
 import io.tenure.cache.Cache;
 import io.tenure.cache.CacheOptions;
@@ -11,7 +12,6 @@ import io.tenure.cache.MapListener;
 import io.tenure.etcd.Compare;
 import io.tenure.etcd.KeyValue;
 import io.tenure.etcd.PutRequest;
-import io.tenure.etcd.RangeResponse;
 import io.tenure.internal.keys.KeyFeed;
 import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.KeyView;
@@ -50,7 +50,8 @@ class MapHandle<V> implements ExpiringMap<V> {
 
     /** The view may run on the loop. */
     <T> CompletableFuture<T> read(KeyRange key, Function<List<KeyValue>, T> view) {
-        return core.loop.submit(() -> core.store.read(key.range()).thenApply(response -> view.apply(response.getKvsList())));
+        return core.loop.submit(() -> core.store.read(key.range())
+                .thenApply(found -> view.apply(LockKeys.entriesIn(found.getKvsList()))));
     }
 
     /** Decodes on the calling thread, so that concurrent callers do not queue for a thread of the client. */
@@ -130,8 +131,8 @@ class MapHandle<V> implements ExpiringMap<V> {
 
     @Override
     public CompletableFuture<Long> sizeAsync() {
-        return core.loop.submit(() -> core.store.read(KeyRange.prefix(prefix).range().setCountOnly(true))
-                .thenApply(RangeResponse::getCount));
+        return core.loop.submit(() -> core.loop.retry(
+                () -> LockKeys.countEntries(core, KeyRange.prefix(prefix)), error -> error instanceof CompactedException));
     }
 
     @Override
@@ -139,7 +140,7 @@ class MapHandle<V> implements ExpiringMap<V> {
         CodecCall<V> call = new CodecCall<>(codec);
         return core.loop.submit(() -> core.store.load(KeyRange.prefix(prefix).range())).thenApply(found -> {
             Map<String, V> all = new LinkedHashMap<>();
-            KeyView.listOf(found.getKvsList()).forEach(kv -> all.put(shortKey(kv.key()), call.decode(kv)));
+            KeyView.listOf(LockKeys.entriesIn(found.getKvsList())).forEach(kv -> all.put(shortKey(kv.key()), call.decode(kv)));
             return all;
         });
     }
@@ -150,13 +151,14 @@ class MapHandle<V> implements ExpiringMap<V> {
         CodecCall<V> call = new CodecCall<>(codec);
         KeyRange keyRange = KeyRange.prefix(prefix);
         return core.loop.submit(cancelled -> core.store.revision(keyRange).thenApply(now -> KeyFeed.start(
-                core.loop, watches, keyRange, now.getClusterId(), now.getRevision(),
+                core.loop, watches, keyRange, now.getClusterId(), now.getRevision(), LockKeys::isEntry,
                 event -> listener.changed(shortKey(event.key()), event.isDeleted() ? null : call.decode(event)))), Watch::close);
     }
 
     @Override
     public CompletableFuture<CachedMap<V>> cachedAsync(CacheOptions options) {
-        return core.loop.submit(cancelled -> CacheHandle.open(core, entries, prefix, options).thenApply(cache -> new Cached<>(this, cache)),
+        return core.loop.submit(
+                cancelled -> CacheHandle.open(core, entries, prefix, options, true).thenApply(cache -> new Cached<>(this, cache)),
                 map -> map.cache().closeAsync());
     }
 

@@ -31,7 +31,7 @@ public final class KeyRange {
     }
 
     /** Returns the first possible key after another one. */
-    static ByteString after(ByteString key) {
+    public static ByteString after(ByteString key) {
         return key.concat(ZERO);
     }
 

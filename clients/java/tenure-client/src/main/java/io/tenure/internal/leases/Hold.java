@@ -19,7 +19,6 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiConsumer;
@@ -40,8 +39,6 @@ public final class Hold {
 
     /** Completes on the loop, soon after the loss or release. Use {@link #untilEnd} for what may end earlier. */
     public final CompletableFuture<Loss> ended = new CompletableFuture<>();
-    /** Counts the open handles from re-entries. Other threads may work under them. */
-    public final AtomicInteger reentryCount = new AtomicInteger();
 
     private final Loop loop;
     private final String subject;
@@ -56,7 +53,6 @@ public final class Hold {
     private volatile long margin;
     private volatile String lastError = "";
     private volatile boolean expiresAtClose;
-    private volatile boolean isFromBlockingCall;
     private Subscription timer = () -> {};
     private long timerDue = NONE;
     private boolean hasReportedRisk;
@@ -247,15 +243,6 @@ public final class Hold {
         if (isHeld() && end != PASSED && deadline.compareAndSet(end, until)) {
             loop.execute(this::tick);
         }
-    }
-
-    public void noteBlockingCall() {
-        isFromBlockingCall = true;
-    }
-
-    /** Says whether only the thread that has asked for this hold is known to work under it. Any thread can get the result of a future. */
-    boolean staysWithCaller() {
-        return isFromBlockingCall && reentryCount.get() == 0;
     }
 
     /** Keeps the closing client from releasing this hold and its ancestors, because work still runs under it. */

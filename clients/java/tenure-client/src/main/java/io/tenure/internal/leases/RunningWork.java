@@ -133,7 +133,11 @@ public final class RunningWork {
                 entries.stream().filter(entry -> !entry.thread.equals(Thread.currentThread())).forEach(Entry::tellToStop);
             }
             entries.stream().filter(this::isCaller).forEach(entry -> entry.isAwaited = false);
-            forgetOwnHolders();
+            // The locks of the closing thread are awaited too, because it may have passed them to other threads.
+            Set<Thread> exiting = holders.stream().map(holder -> holder.thread).distinct().filter(RunningWork::isExiting)
+                    .collect(Collectors.toSet());
+            holders.stream().filter(holder -> exiting.contains(holder.thread) || holder.lock.equals(CALLBACK_SOURCE.get()))
+                    .forEach(holder -> holder.isAwaited = false);
             changed.signalAll();
             awaitEnd(this::all, () -> deadline);
             deadline = Clock.now();
@@ -144,14 +148,6 @@ public final class RunningWork {
         } finally {
             mutex.unlock();
         }
-    }
-
-    /** The locks that the caller of close has acquired and kept for itself are released. */
-    private void forgetOwnHolders() {
-        Set<Thread> callers = holders.stream().map(holder -> holder.thread).distinct()
-                .filter(thread -> thread.equals(Thread.currentThread()) || isExiting(thread)).collect(Collectors.toSet());
-        holders.removeIf(holder -> callers.contains(holder.thread) && holder.lock.staysWithCaller());
-        holders.stream().filter(holder -> holder.lock.equals(CALLBACK_SOURCE.get())).forEach(holder -> holder.isAwaited = false);
     }
 
     /** Tells only leaders to stop, and waits for all declared work. New work may still start. */

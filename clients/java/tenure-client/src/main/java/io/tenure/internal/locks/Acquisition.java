@@ -18,7 +18,9 @@ import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.runtime.Futures;
 import java.util.Collections;
 import java.util.List;
+import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import org.jspecify.annotations.Nullable;
 
 /** One caller's pass through the queue of a lock: it enters the queue, waits, holds the lock, and leaves. */
@@ -32,6 +34,8 @@ final class Acquisition {
     final LockSpec spec;
     /** Completes when the caller begins to leave the queue. */
     final CompletableFuture<Void> leaving = new CompletableFuture<>();
+    /** The threads that are known to work under the lock. Any thread may use this. */
+    final Queue<NestedCalls.Owner> owners = new ConcurrentLinkedQueue<>();
     /** When a lock with a limit is lost. */
     volatile long expiresAt;
     /** Makes a closing client wait for the holder. */
@@ -91,7 +95,7 @@ final class Acquisition {
     }
 
     /** Gives the held lock to the thread that has asked for it, unless the client is closing. */
-    Acquisition handTo(Thread thread) {
+    Acquisition handTo(Thread thread, NestedCalls nestedCalls) {
         try {
             holder = core.work.addHolder(hold, claim().owner, thread);
         } catch (ClosedException e) {
@@ -99,6 +103,7 @@ final class Acquisition {
             throw e;
         }
         hold.ended.thenRun(holder::close);
+        nestedCalls.add(this, thread);
         return this;
     }
 

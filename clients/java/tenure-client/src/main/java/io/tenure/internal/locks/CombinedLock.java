@@ -115,7 +115,12 @@ final class CombinedLock implements HeldLock {
 
     @Override
     public Subscription coverWork() {
-        return subscribe(part -> part.equals(parts.get(0)) ? part.coverWork() : part.coverWork(() -> {}));
+        Subscription work = subscribe(part -> part.equals(parts.get(0)) ? part.coverWork() : part.coverWork(() -> {}));
+        Subscription ownership = subscribe(LockHandle::own);
+        return () -> {
+            ownership.close();
+            work.close();
+        };
     }
 
     @Override

@@ -30,15 +30,6 @@ public abstract class Handle implements Held {
         this.hold = hold;
     }
 
-    /** Marks the result of a blocking call. If its thread closes the client, that does not wait for it. */
-    public static <T extends Held> T ofBlockingCall(T held) {
-        // A task that re-enters several acquisitions gets a CombinedLock.
-        if (held instanceof Handle) {
-            ((Handle) held).hold.noteBlockingCall();
-        }
-        return held;
-    }
-
     /** Says whether only this handle was given up, while others still have the hold. */
     boolean isDetached() {
         return false;

@@ -40,13 +40,11 @@ final class JavaLock implements ThreadLock {
 
     @Override
     public void lock() {
-        TermThread.refuseOwnLock(sessions, spec);
         lockWithin(Clock.FOREVER);
     }
 
     @Override
     public void lockInterruptibly() throws InterruptedException {
-        TermThread.refuseOwnLock(sessions, spec);
         lockInterruptiblyWithin(Clock.FOREVER);
     }
 
@@ -88,7 +86,7 @@ final class JavaLock implements ThreadLock {
     /** Upgrades the held parts, and acquires the other names. The result is empty if there are none. */
     private CompletableFuture<Optional<LockHandle>> acquireRest(List<OwnedLock> parts, long timeout) {
         if (parts.isEmpty()) {
-            return submit(cancelled -> LockCall.run(sessions, spec, timeout, cancelled));
+            return submit(spec, timeout, cancelled -> LockCall.run(sessions, spec, timeout, cancelled));
         }
         parts.forEach(this::checkReentry);
         List<ByteString> missing = new ArrayList<>(spec.names);
@@ -103,13 +101,19 @@ final class JavaLock implements ThreadLock {
             return completedFuture(Optional.empty());
         }
         List<Acquisition> held = owners.acquisitions();
-        return submit(cancelled -> DeadlockGuard.run(
-                sessions.core, new LockCall(sessions, spec.withNames(missing), timeout, cancelled), held));
+        LockSpec rest = spec.withNames(missing);
+        return submit(rest, timeout,
+                cancelled -> DeadlockGuard.run(sessions.core, new LockCall(sessions, rest, timeout, cancelled), held));
     }
 
-    private CompletableFuture<Optional<LockHandle>> submit(Function<CompletableFuture<Void>, CompletableFuture<Acquisition>> call) {
+    private CompletableFuture<Optional<LockHandle>> submit(
+            LockSpec wanted, long timeout, Function<CompletableFuture<Void>, CompletableFuture<Acquisition>> call) {
         Thread caller = Thread.currentThread();
-        return loop.submit(cancelled -> call.apply(cancelled).thenApply(held -> Optional.of(new LockHandle(held.handTo(caller)))),
+        NestedCalls nestedCalls = sessions.nestedCalls;
+        Function<CompletableFuture<Void>, CompletableFuture<Acquisition>> guarded =
+                timeout < Clock.FOREVER ? call : nestedCalls.guard(wanted, call);
+        return loop.submit(
+                cancelled -> guarded.apply(cancelled).thenApply(held -> Optional.of(new LockHandle(held.handTo(caller, nestedCalls)))),
                 unseen -> unseen.ifPresent(LockHandle::discard));
     }
 
@@ -127,7 +131,7 @@ final class JavaLock implements ThreadLock {
 
     private void enter(List<OwnedLock> parts, Optional<LockHandle> rest) {
         try {
-            OwnedLock added = rest.isPresent() ? new OwnedLock(Handle.ofBlockingCall(rest.get())) : null;
+            OwnedLock added = rest.isPresent() ? new OwnedLock(rest.get()) : null;
             if (added != null) {
                 parts.add(added);
             }

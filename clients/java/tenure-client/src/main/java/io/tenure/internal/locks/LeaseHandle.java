@@ -40,22 +40,22 @@ public final class LeaseHandle extends Handle implements Lease {
     /** Makes a closing client wait for the holder of the resource. */
     private volatile Subscription holder = () -> {};
 
-    public LeaseHandle(Core core, HeldLease lease) {
-        this(new Session(core, lease), new AtomicBoolean(true));
+    public LeaseHandle(Sessions client, HeldLease lease) {
+        this(new Session(client.core, lease), client.nestedCalls, new AtomicBoolean(true));
     }
 
-    private LeaseHandle(Session session, AtomicBoolean isWanted) {
+    private LeaseHandle(Session session, NestedCalls nestedCalls, AtomicBoolean isWanted) {
         super(session.core, session.lease.hold);
         this.isWanted = isWanted;
         core = session.core;
         lease = session.lease;
-        sessions = new Sessions(session);
+        sessions = new Sessions(session, nestedCalls);
         claim = lease.token == 0 ? null : guardResource(session);
         recovered = hold.ended.thenCompose(loss -> {
             boolean mayExist = loss.kind() == Loss.Kind.DEADLINE_PASSED || loss.kind() == Loss.Kind.PARENT_LOST;
             boolean hasGrace = lease.grantSpec.request.getGraceMs() > 0;
             return mayExist && hasGrace && !hold.wasGivenUp() ? Recovery.run(core, lease, isWanted::get) : Futures.failed(hold.error());
-        }).thenApply(again -> new LeaseHandle(session.recoveredAs(again), isWanted));
+        }).thenApply(again -> new LeaseHandle(session.recoveredAs(again), nestedCalls, isWanted));
     }
 
     private static Claim guardResource(Session session) {
@@ -71,12 +71,14 @@ public final class LeaseHandle extends Handle implements Lease {
     }
 
     /** Grants a lease, and waits until it holds its resource. */
-    public static CompletableFuture<Lease> grantWhenFree(Core core, GrantSpec grantSpec, long timeout, CompletableFuture<Void> cancelled) {
+    public static CompletableFuture<Lease> grantWhenFree(
+            Sessions client, GrantSpec grantSpec, long timeout, CompletableFuture<Void> cancelled) {
+        Core core = client.core;
         CompletableFuture<Lease> result = new CompletableFuture<>();
         AcquireTimeout acquireTimeout = new AcquireTimeout(core.cluster, timeout, cancelled, result);
         acquireTimeout.exhausted.thenAccept(result::completeExceptionally);
         Futures.forward(acquireTimeout.persist(() -> {}, () -> core.grants.grant(grantSpec)).thenCompose(granted -> {
-            LeaseHandle handle = new LeaseHandle(core, granted);
+            LeaseHandle handle = new LeaseHandle(client, granted);
             Futures.onFailure(result, error -> handle.revokeAsync("gave up waiting"));
             return new Wait(requireNonNull(handle.claim), acquireTimeout, false).fromNow().thenApply(holds -> handle);
         }), result);

@@ -25,20 +25,18 @@ class LockHandle extends Handle implements HeldLock {
 
     /** Counts the open handles of the acquisition. */
     private final AtomicInteger handleCount;
-    private final boolean isReentry;
     private final AtomicBoolean isClosed = new AtomicBoolean();
     private final Queue<Subscription> interrupters = new ConcurrentLinkedQueue<>();
     private final Queue<Subscription> coveredWork = new ConcurrentLinkedQueue<>();
 
     LockHandle(Acquisition acquisition) {
-        this(acquisition, new AtomicInteger(1), false);
+        this(acquisition, new AtomicInteger(1));
     }
 
-    private LockHandle(Acquisition acquisition, AtomicInteger handleCount, boolean isReentry) {
+    private LockHandle(Acquisition acquisition, AtomicInteger handleCount) {
         super(acquisition.core, acquisition.hold);
         this.acquisition = acquisition;
         this.handleCount = handleCount;
-        this.isReentry = isReentry;
     }
 
     /** Releases a lock that its caller will never see. */
@@ -85,8 +83,7 @@ class LockHandle extends Handle implements HeldLock {
         if (handleCount.getAndUpdate(count -> count == 0 ? 0 : count + 1) == 0) {
             throw hold.errorOf(Loss.Kind.RELEASED);
         }
-        hold.reentryCount.incrementAndGet();
-        return new LockHandle(acquisition, handleCount, true);
+        return new LockHandle(acquisition, handleCount);
     }
 
     @Override
@@ -103,7 +100,23 @@ class LockHandle extends Handle implements HeldLock {
     @Override
     public Subscription coverWork() {
         Interrupter interrupter = new Interrupter();
-        return cover(() -> loop.interrupts().execute(interrupter::fire), interrupter::stop);
+        Subscription work = cover(() -> loop.interrupts().execute(interrupter::fire), interrupter::stop);
+        Subscription ownership = own();
+        return () -> {
+            ownership.close();
+            work.close();
+        };
+    }
+
+    /** Declares that the calling thread keeps this handle open, until the handle or the result is closed. */
+    Subscription own() {
+        NestedCalls.Owner owner = new NestedCalls.Owner(this);
+        acquisition.owners.add(owner);
+        Subscription end = () -> acquisition.owners.remove(owner);
+        if (isClosed.get()) {
+            end.close();
+        }
+        return end;
     }
 
     @Override
@@ -158,9 +171,7 @@ class LockHandle extends Handle implements HeldLock {
         if (isClosed.getAndSet(true)) {
             return Futures.done();
         }
-        if (isReentry) {
-            hold.reentryCount.decrementAndGet();
-        }
+        acquisition.owners.removeIf(owner -> owner.handle.equals(this));
         boolean isHeld = hold.isHeld();
         if (handleCount.decrementAndGet() > 0) {
             return isHeld ? Futures.done() : Futures.failed(hold.error());

@@ -13,10 +13,12 @@ import io.tenure.Watch;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.Hold;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Blocking;
 import io.tenure.internal.runtime.Clock;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /** Implements the public {@link Election}. An election is a lock whose holder is the leader. */
@@ -36,16 +38,19 @@ public final class NamedElection implements Election {
 
     @Override
     public Leadership campaign(String value) throws InterruptedException {
-        TermThread.refuseOwnLock(sessions, new LockSpec(name, ByteString.EMPTY));
-        return Handle.ofBlockingCall(Election.super.campaign(value));
+        LockSpec spec = new LockSpec(name, Arguments.claimValue(value));
+        return Blocking.await(() -> core.loop.submit(sessions.nestedCalls.guard(spec, call(spec)), LockHandle::discard));
     }
 
     @Override
     public CompletableFuture<Leadership> campaignAsync(String value) {
-        LockSpec spec = new LockSpec(name, Arguments.claimValue(value));
+        return core.loop.submit(call(new LockSpec(name, Arguments.claimValue(value))), LockHandle::discard);
+    }
+
+    private Function<CompletableFuture<Void>, CompletableFuture<Leadership>> call(LockSpec spec) {
         Thread caller = Thread.currentThread();
-        return core.loop.submit(cancelled -> LockCall.run(sessions, spec, Clock.FOREVER, cancelled)
-                .thenApply(held -> new LeadershipHandle(held.handTo(caller))), LockHandle::discard);
+        return cancelled -> LockCall.run(sessions, spec, Clock.FOREVER, cancelled)
+                .thenApply(held -> new LeadershipHandle(held.handTo(caller, sessions.nestedCalls)));
     }
 
     @Override
@@ -75,7 +80,7 @@ public final class NamedElection implements Election {
     /** Runs one term. Returns whether the work has ended by itself. */
     private static boolean serve(LeadershipHandle leadership, Work work, BooleanSupplier mustEnd) throws InterruptedException {
         try {
-            return TermThread.run(leadership, () -> runUntilStopped(leadership, work, mustEnd));
+            return TermThread.run(() -> runUntilStopped(leadership, work, mustEnd));
         } finally {
             resign(leadership);
         }
@@ -88,6 +93,7 @@ public final class NamedElection implements Election {
         try {
             // In this order, a stop either finds the work, or the check sees the stop.
             leadership.coverWork(interrupter::fire);
+            leadership.own();
             if (leadership.isAtRisk() || !leadership.isHeld() || mustEnd.getAsBoolean()) {
                 return false;
             }

@@ -9,6 +9,7 @@ import io.tenure.LockTimeoutException;
 import io.tenure.TenureException;
 import io.tenure.ThreadLock;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.runtime.Blocking;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
@@ -60,25 +61,16 @@ public final class NamedLock implements DistributedLock {
 
     @Override
     public HeldLock acquire() throws InterruptedException {
-        TermThread.refuseOwnLock(sessions, spec);
-        return Handle.ofBlockingCall(DistributedLock.super.acquire());
-    }
-
-    @Override
-    public HeldLock acquire(Duration timeout) throws InterruptedException {
-        return Handle.ofBlockingCall(DistributedLock.super.acquire(timeout));
-    }
-
-    @Override
-    public @Nullable HeldLock tryAcquire() {
-        HeldLock held = DistributedLock.super.tryAcquire();
-        return held == null ? null : Handle.ofBlockingCall(held);
-    }
-
-    @Override
-    public @Nullable HeldLock tryAcquire(Duration timeout) throws InterruptedException {
-        HeldLock held = DistributedLock.super.tryAcquire(timeout);
-        return held == null ? null : Handle.ofBlockingCall(held);
+        spec.validate();
+        return Blocking.await(() -> {
+            CompletableFuture<HeldLock> reentry = reenterInTask(Clock.FOREVER);
+            if (reentry != null) {
+                return reentry;
+            }
+            HeldLock shared = sessions.nestedCalls.reenterShared(spec);
+            return shared != null ? completedFuture(shared)
+                    : loop.submit(sessions.nestedCalls.guard(spec, call(Clock.FOREVER)), LockHandle::discard);
+        });
     }
 
     @Override
@@ -117,7 +109,8 @@ public final class NamedLock implements DistributedLock {
 
     private Function<CompletableFuture<Void>, CompletableFuture<HeldLock>> call(long timeout) {
         Thread caller = Thread.currentThread();
-        return cancelled -> LockCall.run(sessions, spec, timeout, cancelled).thenApply(held -> new LockHandle(held.handTo(caller)));
+        return cancelled -> LockCall.run(sessions, spec, timeout, cancelled)
+                .thenApply(held -> new LockHandle(held.handTo(caller, sessions.nestedCalls)));
     }
 
     @Override

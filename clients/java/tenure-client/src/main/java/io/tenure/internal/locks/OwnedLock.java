@@ -31,6 +31,7 @@ final class OwnedLock {
 
     OwnedLock(LockHandle lock) {
         this.lock = lock;
+        lock.own();
         spec = lock.acquisition.spec;
         limitEnd = lock.acquisition.expiresAt;
     }

@@ -12,6 +12,8 @@ import org.jspecify.annotations.Nullable;
 public final class Sessions {
     final Core core;
     final ThreadOwners owners;
+    /** Is shared by all sessions of the client. */
+    final NestedCalls nestedCalls;
 
     /** Describes the sessions that replace lost ones. It is null if the program has chosen the lease. */
     private final @Nullable GrantSpec grantSpec;
@@ -21,13 +23,15 @@ public final class Sessions {
         this.core = core;
         this.grantSpec = grantSpec;
         owners = new ThreadOwners(core.loop);
+        nestedCalls = new NestedCalls(core.loop);
         core.loop.onRepair(() -> {
             latest = null;
             owners.check();
         });
     }
 
-    Sessions(Session only) {
+    Sessions(Session only, NestedCalls nestedCalls) {
+        this.nestedCalls = nestedCalls;
         core = only.core;
         grantSpec = null;
         owners = new ThreadOwners(core.loop);
