@@ -2,11 +2,13 @@
 
 import asyncio
 import contextlib
+import functools
 import gc
 import importlib
+import threading
 
 import pytest
-from conftest import python, until
+from conftest import TIMEOUT, python, until
 from test_locks import run
 
 ABORTED_DOWNLOAD = """
@@ -105,3 +107,38 @@ def test_a_failed_task_does_not_keep_the_lock_of_its_generator(client, server, i
         await asyncio.to_thread(until, lambda: gc.collect() >= 0 and not client.leader("a"))
 
     run(server, scenario)
+
+
+def test_a_collection_in_another_thread_does_not_cut_the_cleanup_of_an_async_generator_short(client, server):
+    class Finalizer:
+        def __del__(self):
+            is_cleaning_up.wait(TIMEOUT)
+
+    async def scenario(aio):
+        def hidden():
+            # The collector finalizes objects in the order of their creation: the wrapper, this one, and the generator.
+            return steps(Finalizer())
+
+        async def steps(_):
+            try:
+                yield
+            finally:
+                is_cleaning_up.set()
+                await has_collected.wait()
+                await aio.current_lock().put("k", "v")
+
+        has_collected, cycle = asyncio.Event(), [aio.locked("a", ttl=600)(functools.wraps(steps)(hidden))()]
+        cycle.append(cycle)
+        await anext(cycle[0])
+        del cycle
+        await asyncio.to_thread(gc.collect)
+        has_collected.set()
+        async with aio.lock("a", ttl=600, timeout=TIMEOUT):
+            assert client.get("k")
+
+    is_cleaning_up = threading.Event()
+    gc.disable()
+    try:
+        run(server, scenario)
+    finally:
+        gc.enable()

@@ -200,6 +200,9 @@ def _async_generator(name: _Name, take: _TakeAsync, function: _Function) -> _Fun
                 raise
             finally:
                 with lock._running():
+                    # After `aclose`, a garbage collection in another thread would close it again, during its cleanup.
+                    with contextlib.suppress(GeneratorExit, StopAsyncIteration):
+                        await inner.athrow(GeneratorExit())
                     await inner.aclose()
 
     return call
