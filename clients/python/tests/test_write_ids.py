@@ -11,6 +11,7 @@ from wiretap import WRITE_ID, Tapped
 import tenure
 from tenure import services
 from tenure._net.http2 import Code, Status
+from tenure._net.writes import ask_count
 from tenure._runtime.clock import now
 from tenure.web_sessions import AsyncWebSessions, WebSessions
 
@@ -91,8 +92,9 @@ def test_a_reserved_grant_of_a_limited_user_has_a_receipt(tmp_path, lossy):
         cluster.cli("user", "add", "shop:secret", "--role", "shop")
         cluster.cli("auth", "enable")
         with cluster.client(user="shop", password="secret") as client:
+            before = client._runner.block(ask_count(client._core.cluster.current))
             client.grant(tenure.LeaseSpec(600, keys={"/web-sessions/shop/k": "v"}, reserved=True))
-            assert len(lossy) == 1 and client._core.cluster.current.receipt_count == 1
+            assert len(lossy) == 1 and client._core.cluster.current.receipt_count == before + 1
 
 
 def test_own_writes_are_applied_once_and_locks_need_no_id(client, lossy):
