@@ -28,8 +28,8 @@ from_go() {
 		echo "building $program (a minute, once)"
 		package="./$program"
 		[ "$program" != etcdutl ] || package=go.etcd.io/etcd/etcdutl/v3
-		nice go build -C "$root/compat/tools" -trimpath -ldflags '-s -w' -o "$bin/$program.new" "$package"
-		mv "$bin/$program.new" "$bin/$program"
+		nice go build -C "$root/compat/tools" -trimpath -ldflags '-s -w' -o "$bin/$program.$$" "$package"
+		mv "$bin/$program.$$" "$bin/$program"
 	done
 }
 
