@@ -7,7 +7,7 @@
 use std::{slice, time::Duration};
 
 use bytes::Bytes;
-use tenure_proto::mvccpb::KeyValue;
+use tenure_proto::{limits::TTL_MIN, mvccpb::KeyValue};
 use tokio::time;
 
 use super::{Answer, Cache, one_key};
@@ -25,6 +25,11 @@ const MARK: &[u8] = b"\0filling";
 /// If a caller crashes, another one fills the key after this time.
 const FILLER_TTL: Duration = Duration::from_secs(5);
 
+tokio::task_local! {
+    /// The keys whose values the current future computes, each with the ID of its cluster.
+    static FILLING: Vec<(u64, Bytes)>;
+}
+
 pub(super) fn is_mark(kv: &KeyValue) -> bool {
     kv.value == MARK
 }
@@ -35,7 +40,7 @@ impl Cache {
     ///
     /// If the key is written or deleted while `fill` runs, its result may be out of date. It is not stored. Its caller gets the new
     /// value, or the result if there is none. If `fill` fails, its caller gets the error, and another one fills the key. The same happens
-    /// if the caller crashes or gives up.
+    /// if the caller crashes or gives up. If `fill` asks for the same key, that call fails with [`ClientError::Invalid`].
     ///
     /// ```no_run
     /// # async fn top_ten() -> Result<String, tenure_client::ClientError> { Ok(String::new()) }
@@ -61,6 +66,12 @@ impl Cache {
     {
         let key = key.into();
         self.check(&key);
+        if ttl < TTL_MIN {
+            return Err(ClientError::Invalid { why: "the TTL must be at least 100 ms" }.into());
+        } else if FILLING.try_with(|keys| keys.contains(&self.in_cluster(&key))).unwrap_or(false) {
+            let why = "the caller is computing this key, so the call would wait forever";
+            return Err(ClientError::Invalid { why }.into());
+        }
         let mut guard = None;
         loop {
             let found = self.0.mirror.read(|| one_key(&key), |copy| copy.keys.get(&key).cloned()).await?;
@@ -102,7 +113,12 @@ impl Cache {
             .when(Compare::create_revision(key.clone()).equal(0))
             .then(Put::new(key.clone(), MARK).lease(session.id()));
         let Some(marked) = self.write(mark).await? else { return Ok(None) };
-        let value = fill().await?.into();
+        let mut keys = FILLING.try_with(Vec::clone).unwrap_or_default();
+        keys.push(self.in_cluster(key));
+        let value: Bytes = FILLING.scope(keys, fill()).await?.into();
+        if value == MARK {
+            return Err(ClientError::Invalid { why: "the value \"\\0filling\" is reserved" }.into());
+        }
         // Nothing renews it.
         let lease =
             NewLease { ttl_ms: ttl_ms(ttl), holder: "cache".into(), forget: true, ..NewLease::default() };
@@ -118,6 +134,10 @@ impl Cache {
                 Ok(Some(Answer { value: newer.map_or(value, |kv| kv.value), revision, age }))
             }
         }
+    }
+
+    fn in_cluster(&self, key: &Bytes) -> (u64, Bytes) {
+        (self.0.mirror.copy.borrow().cluster_id, key.clone())
     }
 
     /// Waits until the copy includes the change, or what prevented it. Returns the revision of the change.

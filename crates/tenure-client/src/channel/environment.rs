@@ -1,6 +1,40 @@
-//! Reads the environment variables `TENURE_ENDPOINTS` and `TENURE_MULTIPLEX`.
+//! Reads the client's settings from environment variables.
 
 use std::env;
+
+use super::{Client, Options};
+use crate::{
+    error::ClientError,
+    tls::{Pem, Tls},
+};
+
+impl Client {
+    /// Creates a client with the settings that the commands use: the [`default_endpoints`], and the TLS files in `TENURE_CACERT`,
+    /// `TENURE_CERT` and `TENURE_CERT_KEY`. Endpoints with `http:` or `unix:` do not use TLS.
+    pub fn from_env(options: Options) -> Result<Client, ClientError> {
+        let file = |name| Some(Pem::file(env::var_os(name).filter(|path| !path.is_empty())?).set_by(name));
+        Client::with_files(
+            default_endpoints(),
+            options,
+            ["TENURE_CACERT", "TENURE_CERT", "TENURE_CERT_KEY"].map(file),
+        )
+    }
+
+    fn with_files(
+        endpoints: Vec<String>,
+        options: Options,
+        files: [Option<Pem>; 3],
+    ) -> Result<Client, ClientError> {
+        let [ca, certificate, key] = files;
+        let tls = match (certificate, key) {
+            (None, None) if ca.is_none() => return Client::new(endpoints, options),
+            (None, None) => Tls::default(),
+            (Some(certificate), Some(key)) => Tls::default().identity(certificate, key),
+            _ => return Err(ClientError::Tls { why: "set both TENURE_CERT and TENURE_CERT_KEY".to_owned() }),
+        };
+        Client::with_tls(endpoints, options, ca.into_iter().fold(tls, Tls::ca))
+    }
+}
 
 /// The endpoints in the environment variable `TENURE_ENDPOINTS`, which commas separate, or else `127.0.0.1:2379`.
 ///
@@ -28,6 +62,16 @@ fn endpoints_in(list: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn any_file_turns_tls_on() {
+        let client = |files| Client::with_files(vec!["a:1".to_owned()], Options::default(), files);
+        let file = || Some(Pem::file("missing.pem"));
+        assert!(client([None, None, None]).is_ok());
+        for files in [[file(), None, None], [None, file(), file()], [None, file(), None]] {
+            assert!(matches!(client(files), Err(ClientError::Tls { .. })));
+        }
+    }
 
     #[test]
     fn only_a_blank_list_means_this_machine() {

@@ -38,11 +38,12 @@ impl LockRequest {
     /// lock. This needs work that awaits: blocking code cannot be stopped. If someone deletes the key of the lock, the work is stopped as
     /// soon as the client learns of it. If it learns of it only at the release, the result is also [`LockError::Lost`].
     ///
-    /// If the caller is itself the work of this lock and session, this [re-enters](LockRequest::reenter) the lock.
+    /// If the caller is itself the work of this lock and session, this [re-enters](LockRequest::reenter) the lock. Concurrent calls of that
+    /// work take turns. The lock does not cover tasks and threads that the work leaves running.
     pub async fn run<T>(self, work: impl AsyncFnOnce(&Lock) -> T) -> Result<T, LockError> {
-        let lock = match self.outer_lock() {
-            Some(outer) => Box::pin(self.reenter(&outer)).await?,
-            None => self.acquire().await?,
+        let (lock, _guards) = match self.outer_scope() {
+            Some(outer) => Box::pin(self.reenter_in_turn(&outer)).await?,
+            None => (self.acquire().await?, Vec::new()),
         };
         let done = tokio::select! {
             biased;
@@ -53,6 +54,10 @@ impl LockRequest {
             done = scope::under(&lock, work(&lock)) => Ok(done),
         };
         let done = done?;
+        // Blocking work does not notice that.
+        if lock.session().is_closed() {
+            return Err(LockError::Lost(lock.session().lost().await));
+        }
         match lock.release().await {
             Err(ClientError::LockLost { id }) => Err(LockError::Lost(Loss::Unclaimed { id })),
             // After other errors, the release is repeated in the background.

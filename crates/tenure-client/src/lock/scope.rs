@@ -4,26 +4,52 @@
 
 use std::sync::Arc;
 
-use super::{Lock, LockRequest, claim::Claim, queue::Mode};
+use tokio::time;
+
+use super::{
+    Lock, LockError, LockRequest,
+    claim::Claim,
+    local_queue::{LocalQueues, QueueGuard},
+    queue::Mode,
+};
 
 tokio::task_local! {
-    static HELD: Vec<Arc<Claim>>;
+    /// The innermost one comes last.
+    static SCOPES: Vec<Arc<Scope>>;
+}
+
+/// One piece of work under a lock.
+pub(super) struct Scope {
+    claim: Arc<Claim>,
+    /// The work can run several futures at once, for example with `join!`. Those that re-enter an exclusive lock take turns.
+    nested: LocalQueues,
 }
 
 /// Runs work that must end before the lock is released.
 pub(super) fn under<F: Future>(lock: &Lock, work: F) -> impl Future<Output = F::Output> + use<F> {
-    let mut held = HELD.try_with(Vec::clone).unwrap_or_default();
-    held.push(Arc::clone(&lock.0));
-    HELD.scope(held, work)
+    let mut scopes = SCOPES.try_with(Vec::clone).unwrap_or_default();
+    scopes.push(Arc::new(Scope { claim: Arc::clone(&lock.0), nested: LocalQueues::default() }));
+    SCOPES.scope(scopes, work)
 }
 
 impl LockRequest {
-    /// The lock of the current future that has the session and all names of this request.
-    pub(super) fn outer_lock(&self) -> Option<Lock> {
+    /// The innermost work of the current future whose lock has the session and all names of this request.
+    pub(super) fn outer_scope(&self) -> Option<Arc<Scope>> {
         find(|claim| {
             claim.session.id() == self.session.id()
                 && self.names.iter().all(|name| claim.names.contains(name))
         })
+    }
+
+    /// Re-enters the lock of that work. Its other nested requests wait until the guards are dropped.
+    pub(super) async fn reenter_in_turn(self, outer: &Scope) -> Result<(Lock, Vec<QueueGuard>), LockError> {
+        let names = if outer.claim.mode == Mode::Exclusive { &self.names[..] } else { &[] };
+        let turn = outer.nested.acquire(names);
+        let guards = match self.wait {
+            Some(wait) => time::timeout(wait, turn).await.map_err(|_| LockError::TimedOut(wait))?,
+            None => turn.await,
+        };
+        Ok((self.reenter(&Lock(Arc::clone(&outer.claim))).await?, guards))
     }
 
     /// Whether a lock of the current future excludes this request, in any session with the same cluster.
@@ -37,6 +63,6 @@ impl LockRequest {
     }
 }
 
-fn find(is_wanted: impl Fn(&Claim) -> bool) -> Option<Lock> {
-    HELD.try_with(|held| held.iter().find(|claim| is_wanted(claim)).cloned()).ok()?.map(Lock)
+fn find(is_wanted: impl Fn(&Claim) -> bool) -> Option<Arc<Scope>> {
+    SCOPES.try_with(|scopes| scopes.iter().rfind(|scope| is_wanted(&scope.claim)).cloned()).ok()?
 }

@@ -1,7 +1,9 @@
 //! What a lock call does without further options: nested calls, short time limits, data below the name, and the log.
 
+use std::cell::Cell;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tenure_client::leases::{ListRequest, NewLease};
 use tenure_client::{ClientError, Compare, Delete, Lock, LockError, Put, Txn, claim_key};
 use tenure_testkit::{TestCluster, in_time, simulate};
@@ -27,6 +29,51 @@ fn nested_work_reenters_its_lock_and_never_waits_for_it() {
         });
         in_time("it returns", outer).await.unwrap();
         assert_eq!(client.holder_count("a").await.unwrap(), 0);
+    });
+}
+
+#[test]
+fn concurrent_nested_work_takes_turns() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let session = open(&cluster.client("a")).await;
+        let is_running = Cell::new(false);
+        let nested = || {
+            session.lock("a").run(async |_: &Lock| {
+                assert!(!is_running.replace(true));
+                session.lock("a").run(async |_: &Lock| sleep(SECOND).await).await.unwrap();
+                is_running.set(false);
+            })
+        };
+        let outer = session.lock("a").run(async |_: &Lock| tokio::try_join!(nested(), nested()));
+        in_time("it returns", Box::pin(outer)).await.unwrap().unwrap();
+    });
+}
+
+#[test]
+fn blocking_work_whose_session_was_closed_reports_the_loss() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let session = open(&cluster.client("a")).await;
+        let work = session.lock("a").run(async |_: &Lock| drop(session.clone().close().now_or_never()));
+        assert!(matches!(in_time("it returns", work).await, Err(LockError::Lost(_))));
+    });
+}
+
+#[test]
+fn a_fill_fails_if_it_asks_for_its_own_key_or_cannot_be_stored() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let cache = cluster.client("a").cache("p/").open().await.unwrap();
+        let fill = async |key: &'static str, ttl, value: &'static str| {
+            cache.get_or_fill(key, ttl, async || Ok::<_, ClientError>(value)).await.map(|answer| answer.value)
+        };
+        let own = in_time("it returns", cache.get_or_fill("p/a", SECOND, || fill("p/a", SECOND, "v"))).await;
+        assert!(matches!(own, Err(ClientError::Invalid { .. })), "{own:?}");
+        for (ttl, value) in [(Duration::ZERO, "v"), (SECOND, "\0filling")] {
+            assert!(matches!(fill("p/a", ttl, value).await, Err(ClientError::Invalid { .. })));
+        }
+        assert_eq!(cache.get_or_fill("p/a", SECOND, || fill("p/b", SECOND, "v")).await.unwrap().value, "v");
     });
 }
 
