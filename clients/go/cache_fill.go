@@ -7,6 +7,7 @@ package tenure
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -22,6 +23,12 @@ const (
 
 type fillFunc = func(context.Context) ([]byte, error)
 
+// fillingKey marks the context of the function that computes this key.
+type fillingKey struct {
+	client *Client
+	key    string
+}
+
 func isFillMark(kv *mvccpb.KeyValue) bool { return kv != nil && string(kv.Value) == fillMark }
 
 // GetOrFill returns the value of a key. If the key does not exist, one caller in the whole cluster runs fill, and stores the result for the
@@ -29,10 +36,12 @@ func isFillMark(kv *mvccpb.KeyValue) bool { return kv != nil && string(kv.Value)
 //
 // If the key is written or deleted while fill runs, its result may be out of date. It is not stored. Its caller gets the new
 // value, or the result if there is none. If fill fails, its caller gets the error, and another one fills the key. The same happens
-// if the caller crashes or gives up.
+// if the caller crashes or gives up. If fill asks for the same key with its context, that call fails with [ErrInvalid].
 func (c *Cache) GetOrFill(ctx context.Context, key string, ttl time.Duration, fill func(context.Context) ([]byte, error)) ([]byte, error) {
 	if ttl < ttlMin {
 		return nil, invalid("the TTL must be at least %v, not %v", ttlMin, ttl)
+	} else if running, isNested := ctx.Value(fillingKey{c.client, key}).(*atomic.Bool); isNested && running.Load() {
+		return nil, invalid("the caller is computing %q, so this call would wait forever", key)
 	}
 	for {
 		if kv, err := c.Get(ctx, key); err != nil || kv != nil {
@@ -94,7 +103,10 @@ func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fi
 		return nil, false, c.refresh(ctx)
 	}
 
-	if value, err = fill(ctx); err != nil {
+	running := new(atomic.Bool)
+	running.Store(true)
+	defer running.Store(false)
+	if value, err = fill(context.WithValue(ctx, fillingKey{client, key}, running)); err != nil {
 		return nil, false, err
 	} else if string(value) == fillMark {
 		return nil, false, invalid("the value %q is reserved", fillMark)

@@ -183,6 +183,8 @@ func TestAFillThatFailsOrIsOutdatedStoresNothing(t *testing.T) {
 		})
 	}
 	fails(t, errOf(cache.GetOrFill(ctx, "p/k", 0, nil)), tenure.ErrInvalid)
+	nested := func(ctx context.Context) ([]byte, error) { return cache.GetOrFill(ctx, "p/k", time.Hour, nil) }
+	fails(t, errOf(cache.GetOrFill(ctx, "p/k", time.Hour, nested)), tenure.ErrInvalid)
 	fails(t, errOf(get(func() (string, error) { return "", broken })), broken)
 	fails(t, errOf(get(func() (string, error) { return "\x00filling", nil })), tenure.ErrInvalid)
 	func() {

@@ -19,6 +19,7 @@ import io.tenure.testing.TenureServer;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
@@ -153,6 +154,8 @@ class CacheTest extends SharedServer {
             assertInvalid(() -> cache.getOrFill("wrong/a", Duration.ZERO, () -> new byte[0]), "100 ms");
             assertInvalid(() -> cache.getOrFill("wrong/a", HOUR, () -> null), "result of the loader");
             assertInvalid(() -> cache.getOrFill("wrong/a", HOUR, () -> "\0filling".getBytes(UTF_8)), "reserved");
+            Supplier<byte[]> nested = () -> cache.getOrFillAsync("wrong/a", HOUR, () -> new byte[0], Runnable::run).join();
+            assertInvalid(() -> cache.getOrFill("wrong/a", HOUR, nested), "would wait forever");
         }
         assertInvalid(() -> tenure.cache("wrong/", HOUR.negated()), "negative");
         assertInvalid(() -> tenure.strictCache(""), "not empty");

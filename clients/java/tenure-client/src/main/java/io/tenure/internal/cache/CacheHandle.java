@@ -15,9 +15,12 @@ import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Function;
@@ -27,6 +30,9 @@ import org.jspecify.annotations.Nullable;
 
 /** Implements the public {@link Cache} on a {@link Mirror}. Hits are answered on the caller's thread, and misses on the event loop. */
 final class CacheHandle implements Cache {
+    /** The client and the key of each loader that the thread is running. */
+    private static final ThreadLocal<Set<List<Object>>> LOADING = ThreadLocal.withInitial(HashSet::new);
+
     private final Core core;
     private final Entries entries;
     private final Mirror mirror;
@@ -92,12 +98,14 @@ final class CacheHandle implements Cache {
         long ttlMillis = Arguments.ttlMillis(ttl);
         Arguments.present("loader", loader);
         Arguments.present("executor", executor);
+        Arguments.require(!LOADING.get().contains(Arrays.<Object>asList(core, bytes)),
+                "the caller is computing this key, so the call would wait forever");
         List<io.tenure.etcd.KeyValue> hit = mirror.peek(KeyRange.of(bytes));
         if (hit != null && Fill.filled(hit) != null) {
             return completedFuture(hit.get(0).getValue().toByteArray());
         }
         return core.loop.submit(cancelled -> {
-            Fill fill = new Fill(core, entries, mirror, bytes, ttlMillis, () -> load(loader, executor));
+            Fill fill = new Fill(core, entries, mirror, bytes, ttlMillis, () -> load(bytes, loader, executor));
             Futures.always(cancelled, () -> fill.result.cancel(false));
             fill.start(fills);
             return fill.result;
@@ -105,12 +113,22 @@ final class CacheHandle implements Cache {
     }
 
     /** The executor is also code of the program, so the loop does not call it. */
-    private CompletableFuture<ByteString> load(Supplier<byte[]> loader, Executor executor) {
+    private CompletableFuture<ByteString> load(ByteString key, Supplier<byte[]> loader, Executor executor) {
         return Futures.done().thenComposeAsync(done -> Futures.supply(() -> {
-            ByteString value = ByteString.copyFrom(Arguments.present("result of the loader", loader.get()));
+            ByteString value = ByteString.copyFrom(Arguments.present("result of the loader", run(key, loader)));
             Arguments.require(!value.equals(Fill.MARK), "the value \"\\0filling\" is reserved; return another one");
             return value;
         }, core.loop.guarded(executor)), core.loop.guarded(core.loop.callbacks())).whenCompleteAsync((value, error) -> {}, core.loop);
+    }
+
+    private byte[] run(ByteString key, Supplier<byte[]> loader) {
+        List<Object> load = Arrays.asList(core, key);
+        LOADING.get().add(load);
+        try {
+            return loader.get();
+        } finally {
+            LOADING.get().remove(load);
+        }
     }
 
     @Override
