@@ -19,15 +19,17 @@ final class AllowedClasses {
 
     private final Set<String> entries = new HashSet<>();
 
-    AllowedClasses(List<String> further) {
+    /** The packages are those of the application. */
+    AllowedClasses(List<String> packages, List<String> further) {
+        packages.forEach(name -> allow(name, "**"));
         allow("java.lang", "Object", "String", "Boolean", "Character", "Number", "Byte", "Short", "Integer", "Long", "Float", "Double",
-                "Enum", "Throwable", "Exception", "RuntimeException", "StackTraceElement");
+                "Enum", "Throwable", "Exception", "RuntimeException", "StackTraceElement", "StringBuilder", "StringBuffer");
         allow("java", "math.*", "time.*", "net.URI", "sql.Date", "sql.Time", "sql.Timestamp");
         allow("java.util", "ArrayList", "LinkedList", "ArrayDeque", "Vector", "HashMap", "LinkedHashMap", "TreeMap", "EnumMap", "HashSet",
                 "LinkedHashSet", "TreeSet", "EnumSet", "Arrays", "Collections", "CollSer", "Date", "Locale", "Currency", "UUID",
-                "TimeZone");
+                "TimeZone", "SimpleTimeZone", "Calendar", "GregorianCalendar", "Stack", "BitSet", "Hashtable", "Properties", "AbstractMap");
         allow("java.util.concurrent", "ConcurrentHashMap", "CopyOnWriteArrayList", "CopyOnWriteArraySet", "atomic.AtomicBoolean",
-                "atomic.AtomicInteger", "atomic.AtomicLong");
+                "atomic.AtomicInteger", "atomic.AtomicLong", "atomic.AtomicReference", "ConcurrentLinkedQueue", "ConcurrentLinkedDeque");
         // The serialized forms of ConcurrentHashMap and TimeZone contain these.
         allow("java.util.concurrent.locks", "ReentrantLock", "AbstractQueuedSynchronizer", "AbstractOwnableSynchronizer");
         allow("sun.util.calendar", "ZoneInfo");
@@ -38,6 +40,8 @@ final class AllowedClasses {
         entries.addAll(List.of("jakarta.validation.constraints.*", "org.hibernate.validator.constraints.**", "java.text.Normalizer"));
         entries.addAll(List.of("boolean", "char", "byte", "short", "int", "long", "float", "double"));
         allow("java.util", "Collection", "List", "Set", "SortedSet", "Map", "SortedMap", "Optional");
+        // The collections of a JPA entity, such as the roles of a user.
+        allow("org.hibernate", "collection.spi.*");
         // The claims of a login with OpenID Connect.
         allow("java.net", "URL");
         allow("net.minidev.json", "JSONObject", "JSONArray");

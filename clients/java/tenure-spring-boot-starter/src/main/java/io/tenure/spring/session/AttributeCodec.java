@@ -42,29 +42,44 @@ final class AttributeCodec {
         if (value instanceof Boolean || (value instanceof String text && UTF_8.newEncoder().canEncode(text))) {
             return value;
         }
-        try {
-            ByteArrayOutputStream bytes = new ByteArrayOutputStream();
-            try (Output output = new Output(bytes, value)) {
-                output.writeObject(value);
-            }
-            // A value that the next request cannot read must fail now.
-            deserialize(bytes.toByteArray());
-            return Map.of(SERIALIZED, Base64.getEncoder().encodeToString(bytes.toByteArray()));
-        } catch (IOException | ClassNotFoundException e) {
-            String advice = e instanceof NotSerializableException ? " must implement Serializable" : "";
-            String reason = Objects.requireNonNullElse(e.getCause(), e).getMessage() + advice;
-            var error = new InvalidArgumentException("cannot store the session attribute " + Arguments.quote(name) + ": " + reason);
-            error.initCause(e);
-            throw error;
+        ByteArrayOutputStream bytes = new ByteArrayOutputStream();
+        try (Output output = new Output(bytes, value)) {
+            output.writeObject(value);
+        } catch (IOException e) {
+            throw refusal(name, e);
         }
+        return Map.of(SERIALIZED, Base64.getEncoder().encodeToString(bytes.toByteArray()));
+    }
+
+    /** An entry that the next request cannot read must fail before it is stored. */
+    void checkReadable(String name, @Nullable Object entry) {
+        try {
+            decode(entry);
+        } catch (IOException | ClassNotFoundException e) {
+            throw refusal(name, e);
+        }
+    }
+
+    private static InvalidArgumentException refusal(String name, Exception cause) {
+        String advice = cause instanceof NotSerializableException ? " must implement Serializable" : "";
+        String reason = Objects.requireNonNullElse(cause.getCause(), cause).getMessage() + advice;
+        var error = new InvalidArgumentException("cannot store the session attribute " + Arguments.quote(name) + ": " + reason);
+        error.initCause(cause);
+        return error;
+    }
+
+    static boolean isSerialized(@Nullable Object stored) {
+        return serializedText(stored) != null;
+    }
+
+    private static @Nullable String serializedText(@Nullable Object stored) {
+        return stored instanceof Map<?, ?> fields && fields.size() == 1 && fields.get(SERIALIZED) instanceof String text ? text : null;
     }
 
     /** Returns the entries of other languages as they are. */
     @Nullable Object decode(@Nullable Object stored) throws IOException, ClassNotFoundException {
-        if (stored instanceof Map<?, ?> fields && fields.size() == 1 && fields.get(SERIALIZED) instanceof String text) {
-            return deserialize(Base64.getDecoder().decode(text));
-        }
-        return stored;
+        String text = serializedText(stored);
+        return text == null ? stored : deserialize(Base64.getDecoder().decode(text));
     }
 
     private @Nullable Object deserialize(byte[] bytes) throws IOException, ClassNotFoundException {

@@ -226,7 +226,7 @@ public final class TenureSession implements Session {
         };
     }
 
-    /** A request may overlap with a logout. It then still succeeds, but stores nothing. */
+    /** If a logout has come first, the change fails. Spring saves again at the end of the request, which then does nothing. */
     private void write(Runnable operation) {
         writing.lock();
         try {
@@ -235,6 +235,7 @@ public final class TenureSession implements Session {
             }
         } catch (WebSessionEndedException e) {
             markEnded();
+            throw e;
         } finally {
             writing.unlock();
         }

@@ -6,8 +6,10 @@ import io.tenure.spring.internal.EarlyPostProcessor;
 import io.tenure.web.WebSessions;
 import jakarta.servlet.DispatcherType;
 import java.time.Duration;
+import java.util.List;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.AutoConfigurationPackages;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -62,7 +64,8 @@ public final class TenureSessionAutoConfiguration {
         }
         Duration lifetime = properties.lifetime();
         WebSessions store = lifetime == null ? tenure.webSessions(namespace) : tenure.webSessions(namespace, lifetime);
-        AttributeCodec codec = new AttributeCodec(new AllowedClasses(properties.allowedClasses()), context.getClassLoader());
+        List<String> packages = AutoConfigurationPackages.has(context) ? AutoConfigurationPackages.get(context) : List.of();
+        AttributeCodec codec = new AttributeCodec(new AllowedClasses(packages, properties.allowedClasses()), context.getClassLoader());
         return new TenureSessionRepository(tenure, store, namespace, codec, new BootSettings(context).idle());
     }
 

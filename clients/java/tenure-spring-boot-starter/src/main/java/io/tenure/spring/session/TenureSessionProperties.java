@@ -15,8 +15,8 @@ import org.springframework.boot.convert.DurationUnit;
  * @param namespace Name that separates the sessions of this application from those of others, such as shop. It is required.
  * @param events Whether to publish events when sessions start and end. By default, they are published if the application listens to them.
  * @param lifetime Time after its creation or login at which a session ends, even if it is in use. By default, there is no limit.
- * @param allowedClasses Further classes that attributes may contain: com.shop.Cart, com.shop.* for a package, or com.shop.** to include
- *     the packages below it.
+ * @param allowedClasses Classes outside the application's packages that attributes may contain: com.shop.Cart, com.shop.* for a package,
+ *     or com.shop.** to include the packages below it.
  */
 @ConfigurationProperties("tenure.web-sessions")
 public record TenureSessionProperties(

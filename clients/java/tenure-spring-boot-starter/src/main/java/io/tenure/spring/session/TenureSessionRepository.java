@@ -50,7 +50,11 @@ public class TenureSessionRepository implements FindByIndexNameSessionRepository
         return new TenureSession(store, namespace, codec, idle);
     }
 
-    /** Writes the attributes that were set or removed. If the session has ended, it stays ended. */
+    /**
+     * Writes the attributes that were set, removed or changed in place.
+     *
+     * @throws io.tenure.web.WebSessionEndedException if there are changes, and the session has ended
+     */
     @Override
     public void save(TenureSession session) {
         boolean isOwn = Arguments.present("session", session).namespace.equals(namespace);

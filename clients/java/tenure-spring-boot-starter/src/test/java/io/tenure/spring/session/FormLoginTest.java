@@ -92,7 +92,7 @@ class FormLoginTest {
     static void start(@TempDir Path directory) throws IOException {
         server = TenureServer.start();
         application = new SpringApplicationBuilder(Shop.class).properties("tenure.endpoints=" + server.endpoint(),
-                "tenure.web-sessions.namespace=shop", "tenure.web-sessions.allowed-classes=" + Cart.class.getName(),
+                "tenure.web-sessions.namespace=shop",
                 "tenure.request-timeout=60s", "server.address=127.0.0.1", "server.port=0", "spring.main.banner-mode=off").run();
         repository = application.getBean(TenureSessionRepository.class);
         startAgent(directory);

@@ -9,24 +9,31 @@ import io.tenure.LeaseInfo;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import io.tenure.web.WebContent;
+import io.tenure.web.WebSessionEndedException;
 import io.tenure.web.WebSessionId;
 import io.tenure.web.WebToken;
 import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.validation.constraints.Email;
+import java.io.File;
 import java.io.IOException;
 import java.io.Serializable;
 import java.math.BigDecimal;
 import java.time.DayOfWeek;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.AbstractMap;
+import java.util.ArrayList;
+import java.util.BitSet;
 import java.util.Collection;
 import java.util.EnumSet;
+import java.util.GregorianCalendar;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Properties;
 import java.util.Set;
 import java.util.TimeZone;
 import java.util.TreeSet;
@@ -39,6 +46,8 @@ import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.boot.autoconfigure.AutoConfigurationPackages;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
@@ -128,14 +137,18 @@ class SessionRepositoryTest {
     }
 
     @Test
-    void savingAnEndedSessionDoesNotRecreateIt() {
+    void changingAnEndedSessionFailsAndDoesNotRecreateIt() {
         String id = save(repository, "old");
         TenureSession changed = repository.findById(id);
         TenureSession rotated = repository.findById(id);
+        TenureSession read = repository.findById(id);
         repository.deleteById(id);
-        rotated.changeSessionId();
+        assertThat(read.<String>getAttribute("value")).isEqualTo("old");
+        repository.save(read);
+        changed.setAttribute("value", "new");
+        assertThatThrownBy(() -> repository.save(changed)).isInstanceOf(WebSessionEndedException.class);
+        assertThatThrownBy(rotated::changeSessionId).isInstanceOf(WebSessionEndedException.class);
         for (TenureSession session : List.of(changed, rotated)) {
-            session.setAttribute("value", "new");
             repository.save(session);
             assertThat(session.isExpired()).isTrue();
             assertThat(repository.findById(session.getId())).isNull();
@@ -170,10 +183,45 @@ class SessionRepositoryTest {
     }
 
     @Test
+    void anObjectThatIsChangedInPlaceIsSavedEachTime() {
+        TenureSession session = repository.findById(save(repository, new ArrayList<String>()));
+        List<String> cart = session.getAttribute("value");
+        for (String item : List.of("tea", "milk")) {
+            cart.add(item);
+            repository.save(session);
+            assertThat(load(repository, session.getId())).isEqualTo(cart);
+        }
+    }
+
+    @Test
+    void aRequestThatOnlyReadsAnObjectDoesNotUndoAChange() {
+        // This map is smaller after it was read, so it has other bytes.
+        Map<String, Integer> counts = new HashMap<>(1024);
+        counts.put("tea", 1);
+        String id = save(repository, counts);
+        TenureSession reader = repository.findById(id);
+        TenureSession writer = repository.findById(id);
+        reader.setAttribute("theme", reader.getAttribute("value").toString());
+        writer.<Map<String, Integer>>getAttribute("value").put("tea", 2);
+        repository.save(writer);
+        repository.save(reader);
+        assertThat(load(repository, id)).isEqualTo(Map.of("tea", 2));
+    }
+
+    @Test
+    void theClassesOfTheApplicationNeedNoSetting() {
+        TenureSessionRepository own = repositoryOf(application().withInitializer(
+                context -> AutoConfigurationPackages.register((BeanDefinitionRegistry) context.getBeanFactory(), "io.tenure.spring")));
+        assertThat(load(own, save(own, new Coupon("tea")))).isEqualTo(new Coupon("tea"));
+        assertThatThrownBy(() -> save(own, new File("tea"))).hasMessageContainingAll("java.io.File", ALLOWED);
+    }
+
+    @Test
     void ordinaryValuesKeepTheirClasses() {
         for (Object value : List.of("text", "\ud800", true, 1, 2L, 0.5, BigDecimal.TEN, Instant.EPOCH, Locale.CHINA, new byte[] {1},
                 new String[] {"a"}, List.of(1), Map.of("@java", "x"), new ConcurrentHashMap<>(Map.of(1, 2)), new TreeSet<>(Set.of("a")),
-                EnumSet.of(DayOfWeek.MONDAY), TimeZone.getTimeZone("Asia/Shanghai"))) {
+                EnumSet.of(DayOfWeek.MONDAY), TimeZone.getTimeZone("Asia/Shanghai"), new BitSet(), new Properties(),
+                new GregorianCalendar(2026, 0, 1), new AbstractMap.SimpleEntry<>(1, 2))) {
             assertThat(load(repository, save(repository, value))).isEqualTo(value).hasSameClassAs(value);
         }
         var failure = new InternalAuthenticationServiceException("no database", new IOException("down"));
