@@ -54,6 +54,11 @@ public final class Watches implements Subscription {
         default boolean needsPreviousValues() {
             return false;
         }
+
+        /** Says whether someone waits for the changes. The client then probes its member, to leave one that hangs within a second. */
+        default boolean isAwaited() {
+            return true;
+        }
     }
 
     private static final Rpc<WatchRequest, WatchResponse> WATCH =
@@ -103,6 +108,9 @@ public final class Watches implements Subscription {
             repair = cluster.loop.onRepair(this::tickLater);
             tickLater();
         }
+        if (listener.isAwaited()) {
+            cluster.monitor();
+        }
         sendUnsent();
         return () -> cancel(entry);
     }
@@ -122,7 +130,22 @@ public final class Watches implements Subscription {
 
     /** Completes a future at the first change that matters, or if the history is compacted. The watch ends with the future. */
     public void signal(KeyRange keyRange, long clusterId, long revision, Predicate<Event> matters, CompletableFuture<Void> changed) {
+        signal(keyRange, clusterId, revision, matters, changed, true);
+    }
+
+    /** Like {@link #signal}, for a change that nobody waits for. It costs no probes. */
+    public void guard(KeyRange keyRange, long clusterId, long revision, Predicate<Event> matters, CompletableFuture<Void> changed) {
+        signal(keyRange, clusterId, revision, matters, changed, false);
+    }
+
+    private void signal(KeyRange keyRange, long clusterId, long revision, Predicate<Event> matters, CompletableFuture<Void> changed,
+            boolean isAwaited) {
         Futures.always(changed, add(keyRange, clusterId, revision, new Listener() {
+            @Override
+            public boolean isAwaited() {
+                return isAwaited;
+            }
+
             @Override
             public void changed(List<Event> events, long reached) {
                 if (events.stream().anyMatch(matters)) {
@@ -227,6 +250,11 @@ public final class Watches implements Subscription {
             acceptsIds = false;
             unsent.addAll(entries.values());
             sendUnsent();
+        }
+
+        @Override
+        public boolean isAwaited() {
+            return entries.values().stream().anyMatch(entry -> entry.listener.isAwaited());
         }
 
         @Override

@@ -240,7 +240,7 @@ final class Claim {
     private void guardAfter(long revision) {
         CompletableFuture<Void> suspicious = new CompletableFuture<>();
         for (ByteString key : keys) {
-            core.watches.signal(KeyRange.of(key), owner.clusterId, revision, event -> {
+            core.watches.guard(KeyRange.of(key), owner.clusterId, revision, event -> {
                 if (event.getType() == Event.EventType.DELETE || event.getKv().getLease() != owner.id) {
                     lose();
                 }

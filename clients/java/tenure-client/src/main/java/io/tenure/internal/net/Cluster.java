@@ -20,7 +20,7 @@ import java.util.function.Function;
 
 /** Sends requests to a member that answers. */
 public final class Cluster {
-    /** How often a client with streams checks that their member answers. */
+    /** How often a client that waits for a stream checks that its member answers. */
     private static final long PROBE_INTERVAL = 500 * MILLISECOND;
     /** A firewall may have forgotten a connection that was idle for longer. */
     private static final long IDLE_MAX = 5 * SECOND;
@@ -187,8 +187,8 @@ public final class Cluster {
     }
 
     /** An open stream does not show that its member answers. So one probe runs for all of them. */
-    void monitor() {
-        if (probed.isDone() && !members.followers.isEmpty()) {
+    public void monitor() {
+        if (probed.isDone() && members.followers.stream().anyMatch(Members.Follower::isAwaited)) {
             CompletableFuture<Void> next = new CompletableFuture<>();
             probed = next;
             loop.unless(next, PROBE_INTERVAL, () -> Futures.always(find(), () -> {

@@ -12,9 +12,16 @@ import java.util.stream.Collectors;
 
 /** The endpoints of a client, and the one that it asks first. */
 final class Members {
+    /** A stream that moves with the client. */
+    interface Follower {
+        void move();
+
+        /** Says whether someone waits for its messages, so that a member that hangs must be noticed quickly. */
+        boolean isAwaited();
+    }
+
     final List<Member> all;
-    /** The streams that move with the client. */
-    final Set<Runnable> followers = new LinkedHashSet<>();
+    final Set<Follower> followers = new LinkedHashSet<>();
 
     private final Loop loop;
     private Member current;
@@ -35,7 +42,7 @@ final class Members {
             current = faster;
             loop.count(Metric.FAILOVERS, 1);
             loop.log.info("switched from " + slower.endpoint + " to " + faster.endpoint);
-            new ArrayList<>(followers).forEach(Runnable::run);
+            new ArrayList<>(followers).forEach(Follower::move);
         }
     }
 

@@ -12,7 +12,7 @@ import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
 /** A stream that is opened again after it breaks or goes silent, and that moves when the client switches to another member. */
-public final class ResumableStream<Q, R> implements Subscription {
+public final class ResumableStream<Q, R> implements Subscription, Members.Follower {
     /** Its method {@code ended} gets only errors that retries cannot fix. */
     public interface Listener<Q, R> extends Stream.Listener<R> {
         /** Sends the requests with which a new stream continues. The server must respond to them. */
@@ -20,6 +20,11 @@ public final class ResumableStream<Q, R> implements Subscription {
 
         /** Sends a request that always gets a response, if the method has one. */
         default void ping() {}
+
+        /** Says whether someone waits for the stream. If not, only its own requests and the renewals show that its member hangs. */
+        default boolean isAwaited() {
+            return true;
+        }
     }
 
     private static final long PAUSE_MAX = 400 * MILLISECOND;
@@ -33,7 +38,6 @@ public final class ResumableStream<Q, R> implements Subscription {
     private final Cluster cluster;
     private final Rpc<Q, R> rpc;
     private final Listener<Q, R> listener;
-    private final Runnable follower = this::move;
     private final Subscription repair;
     private @Nullable Stream<Q, R> stream;
     /** Completes with the next response, or the end of the stream. */
@@ -50,9 +54,14 @@ public final class ResumableStream<Q, R> implements Subscription {
             closeStream();
             open();
         });
-        cluster.members.followers.add(follower);
+        cluster.members.followers.add(this);
         cluster.monitor();
         cluster.loop.execute(this::open);
+    }
+
+    @Override
+    public boolean isAwaited() {
+        return listener.isAwaited();
     }
 
     /** Replaces the stream unless something arrives soon. Behind a proxy, one stream can be silent while its connection works. */
@@ -89,7 +98,8 @@ public final class ResumableStream<Q, R> implements Subscription {
     }
 
     /** A large message would start again on each new stream, and make that member look slow too. */
-    private void move() {
+    @Override
+    public void move() {
         if (isDelayed()) {
             cluster.loop.after(PAUSE_MAX, this::move);
         } else {
@@ -154,7 +164,7 @@ public final class ResumableStream<Q, R> implements Subscription {
     public void close() {
         isClosed = true;
         repair.close();
-        cluster.members.followers.remove(follower);
+        cluster.members.followers.remove(this);
         closeStream();
     }
 
