@@ -89,15 +89,15 @@ fn a_command_that_times_out_exits_with_124() {
     // The kernel accepts the connection, but nothing answers.
     let silent = TcpListener::bind("127.0.0.1:0").expect("the machine has free ports");
     let endpoint = silent.local_addr().expect("it is bound").to_string();
-    let output = run(&["role", "add", "dev", "--command-timeout", "200ms", "--endpoints", &endpoint]);
+    let output = run(&["compact", "5", "--command-timeout", "200ms", "--endpoints", &endpoint]);
     assert_eq!(output.status.code(), Some(124));
     let text = format!(
         "error: no answer from http://{endpoint} within 200ms; the change may or may not have been made\n\
          hint: check the result before you repeat the command\n"
     );
     assert_eq!(stderr(&output), text);
-    // `put` is not sent, because it first asks whether it may be repeated.
-    for command in [["get", "k", "--keys-only"], ["put", "k", "v"]] {
+    // The writes are not sent, because they first ask whether they may be repeated.
+    for command in [["get", "k", "--keys-only"], ["put", "k", "v"], ["role", "add", "dev"]] {
         let output = run(&[&command[..], &["--command-timeout", "200ms", "--endpoints", &endpoint]].concat());
         assert_eq!(stderr(&output), format!("error: no answer from http://{endpoint} within 200ms\n"));
     }
