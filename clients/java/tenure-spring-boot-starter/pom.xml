@@ -16,6 +16,7 @@
     <boot.version>3.5.16</boot.version>
     <boot4.version>4.2.1</boot4.version>
     <cloud.version>4.3.3</cloud.version>
+    <jasypt.version>4.0.4</jasypt.version>
     <shedlock.version>7.12.0</shedlock.version>
     <!-- Applications on Boot 3 do not have this jar. -->
     <maven.test.dependency.excludes>org.springframework.boot:spring-boot-health</maven.test.dependency.excludes>
@@ -200,6 +201,12 @@
       <scope>test</scope>
     </dependency>
     <dependency>
+      <groupId>com.github.ulisesbocchio</groupId>
+      <artifactId>jasypt-spring-boot</artifactId>
+      <version>${jasypt.version}</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
       <groupId>org.springframework.data</groupId>
       <artifactId>spring-data-commons</artifactId>
       <scope>test</scope>
@@ -226,6 +233,10 @@
           <execution>
             <id>default-compile</id>
             <configuration>
+              <compileSourceRoots>
+                <root>${project.build.sourceDirectory}</root>
+                <root>${project.basedir}/src/main/boot4</root>
+              </compileSourceRoots>
               <annotationProcessorPaths>
                 <path>
                   <groupId>org.springframework.boot</groupId>
@@ -237,6 +248,15 @@
           </execution>
         </executions>
       </plugin>
+      <!-- src/main/boot4 is only for the compiler. -->
+      <plugin>
+        <artifactId>maven-jar-plugin</artifactId>
+        <configuration>
+          <excludes>
+            <exclude>org/**</exclude>
+          </excludes>
+        </configuration>
+      </plugin>
     </plugins>
   </build>
 
@@ -247,6 +267,7 @@
       <properties>
         <boot.version>${boot4.version}</boot.version>
         <cloud.version>5.1.1</cloud.version>
+        <jasypt.version>7.3.0</jasypt.version>
         <maven.test.dependency.excludes>none:none</maven.test.dependency.excludes>
         <failIfNoTests>true</failIfNoTests>
       </properties>

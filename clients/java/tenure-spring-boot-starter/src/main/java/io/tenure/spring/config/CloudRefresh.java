@@ -4,6 +4,7 @@ import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.stream.Stream;
 import org.apache.commons.logging.LogFactory;
@@ -14,6 +15,7 @@ import org.springframework.boot.context.properties.source.ConfigurationPropertyN
 import org.springframework.cloud.autoconfigure.RefreshAutoConfiguration;
 import org.springframework.cloud.context.environment.EnvironmentChangeEvent;
 import org.springframework.cloud.context.properties.ConfigurationPropertiesRebinder;
+import org.springframework.cloud.context.refresh.ContextRefresher;
 import org.springframework.cloud.context.scope.refresh.RefreshScope;
 import org.springframework.context.ConfigurableApplicationContext;
 
@@ -25,6 +27,11 @@ final class CloudRefresh {
 
     CloudRefresh(ConfigurableApplicationContext context) {
         this.context = context;
+    }
+
+    /** A manual refresh holds this monitor while it replaces all property sources. */
+    Object lock() {
+        return Objects.requireNonNullElse(context.getBeanProvider(ContextRefresher.class).getIfUnique(), this);
     }
 
     /** Fails if a bean does not accept the values in the environment. */

@@ -11,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
+import org.springframework.boot.context.event.ApplicationStartedEvent;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.event.ContextClosedEvent;
@@ -27,15 +28,15 @@ final class Follower implements ApplicationListener<ContextClosedEvent>, Ordered
     private final List<BackgroundTask> tasks = new CopyOnWriteArrayList<>();
     private volatile boolean isClosed;
 
-    private Follower(ConfigurableApplicationContext context, Tenure client, List<ImportedSet> sets) {
-        this.context = context;
+    private Follower(ApplicationStartedEvent started, Tenure client, List<ImportedSet> sets) {
+        context = started.getApplicationContext();
         this.client = client;
-        updater = new Updater(context, sets);
+        updater = new Updater(context, started.getSpringApplication(), sets);
     }
 
-    static void start(ConfigurableApplicationContext context, Tenure client, List<ImportedSet> sets) {
-        Follower follower = new Follower(context, client, sets);
-        context.addApplicationListener(follower);
+    static void start(ApplicationStartedEvent started, Tenure client, List<ImportedSet> sets) {
+        Follower follower = new Follower(started, client, sets);
+        follower.context.addApplicationListener(follower);
         sets.forEach(ImportedSet::saveCopy);
         sets.forEach(set -> follower.tasks.add(new BackgroundTask("tenure-config", "follow " + set.location, () -> follower.follow(set))));
     }

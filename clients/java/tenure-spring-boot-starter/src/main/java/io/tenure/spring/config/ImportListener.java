@@ -15,75 +15,80 @@ import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.ssl.PropertiesSslBundle;
 import org.springframework.boot.autoconfigure.ssl.SslProperties;
 import org.springframework.boot.context.event.ApplicationContextInitializedEvent;
-import org.springframework.boot.context.event.ApplicationEnvironmentPreparedEvent;
 import org.springframework.boot.context.event.ApplicationStartedEvent;
+import org.springframework.boot.context.event.ApplicationStartingEvent;
 import org.springframework.boot.context.event.SpringApplicationEvent;
-import org.springframework.boot.context.logging.LoggingApplicationListener;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.logging.DeferredLog;
 import org.springframework.boot.ssl.DefaultSslBundleRegistry;
 import org.springframework.boot.ssl.NoSuchSslBundleException;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.context.ApplicationListener;
-import org.springframework.core.Ordered;
 import org.springframework.core.env.ConfigurableEnvironment;
+import org.springframework.core.env.Environment;
 import org.springframework.core.env.MutablePropertySources;
+import org.springframework.core.env.PropertySource;
 
 /**
  * Reads the imported sets into the environment, and starts to follow them once the application has started. No client is open in between,
  * so a failed start leaves nothing behind. Boot creates one listener for each application.
  */
-final class ImportListener implements ApplicationListener<SpringApplicationEvent>, Ordered {
+final class ImportListener implements ApplicationListener<SpringApplicationEvent> {
     /** Boot sets up its logging after the read, so that a set can configure it. */
     private final DeferredLog log = new DeferredLog();
-    private @Nullable Imports imports;
+    /** Null until this run of the application has read them. */
+    private volatile @Nullable List<ImportedSet> sets;
+    private @Nullable Unfollowed unfollowed;
 
-    private record Imports(SpringApplication application, TenureBuilder builder, List<ImportedSet> sets) {}
-
-    /** Runs after Boot has loaded all files. */
-    @Override
-    public int getOrder() {
-        return LoggingApplicationListener.DEFAULT_ORDER - 1;
-    }
+    private record Unfollowed(SpringApplication application, TenureBuilder builder, List<ImportedSet> sets) {}
 
     @Override
     public void onApplicationEvent(SpringApplicationEvent event) {
-        if (event instanceof ApplicationEnvironmentPreparedEvent prepared) {
-            imports = read(event.getSpringApplication(), prepared.getEnvironment());
+        if (event instanceof ApplicationStartingEvent) {
+            sets = null;
+            unfollowed = null;
         } else if (event instanceof ApplicationContextInitializedEvent) {
             log.switchTo(ImportListener.class);
-        } else if (event instanceof ApplicationStartedEvent started && imports != null
-                && imports.application().equals(event.getSpringApplication())) {
-            Follower.start(started.getApplicationContext(), imports.builder().build(), imports.sets());
-            imports = null;
+        } else if (event instanceof ApplicationStartedEvent started && unfollowed != null
+                && unfollowed.application().equals(event.getSpringApplication())) {
+            Follower.start(started, unfollowed.builder().build(), unfollowed.sets());
+            unfollowed = null;
         }
     }
 
-    private @Nullable Imports read(SpringApplication application, ConfigurableEnvironment environment) {
+    /** A refresh by Spring Cloud gets the versions in use. Another read would bypass their validation. */
+    void replaceMarkers(ConfigurableEnvironment environment, SpringApplication application) {
         MutablePropertySources sources = environment.getPropertySources();
-        List<ImportResolver.Marker> markers =
-                sources.stream().filter(ImportResolver.Marker.class::isInstance).map(ImportResolver.Marker.class::cast).toList();
-        if (markers.isEmpty()) {
-            return null;
+        List<SetLocation> locations =
+                sources.stream().map(PropertySource::getSource).filter(SetLocation.class::isInstance).map(SetLocation.class::cast).toList();
+        List<ImportedSet> known = sets;
+        if (known == null) {
+            known = locations.isEmpty() ? List.of() : read(locations, Snapshot.decryptedEarly(environment, application), application);
+            sets = known;
         }
-        String names = markers.stream().map(marker -> marker.location.toString()).collect(Collectors.joining(", "));
+        for (SetLocation location : locations) {
+            String marker = ImportResolver.Marker.nameOf(location);
+            known.stream().filter(set -> set.location.equals(location)).forEach(set -> sources.addBefore(marker, set.applied.properties()));
+            sources.remove(marker);
+        }
+    }
+
+    private List<ImportedSet> read(List<SetLocation> locations, Environment environment, SpringApplication application) {
+        String names = locations.stream().map(SetLocation::toString).collect(Collectors.joining(", "));
         Binder binder = Binder.get(environment);
         TenureProperties properties = binder.bindOrCreate("tenure", TenureProperties.class);
-        boolean areOptional = markers.stream().allMatch(marker -> marker.location.mayBeMissing);
-        if (!properties.enabled() || (areOptional && properties.endpoints().isEmpty())) {
+        if (!properties.enabled() || (properties.endpoints().isEmpty() && locations.stream().allMatch(location -> location.mayBeMissing))) {
             log.warn("starting without " + names + ": " + (properties.enabled() ? "tenure.endpoints is empty" : "tenure.enabled is false"));
-            return null;
+            return List.of();
         }
         String directory = binder.bindOrCreate(TenureConfigProperties.PREFIX, TenureConfigProperties.class).directory();
-        List<ImportedSet> sets = markers.stream().map(marker -> new ImportedSet(marker.location, directory, log)).toList();
+        List<ImportedSet> imported = locations.stream().map(location -> new ImportedSet(location, directory, log)).toList();
         try {
             TenureBuilder builder = properties.toBuilder(
                     binder.bind("spring.application.name", String.class).orElse(null), () -> loadBundle(binder, properties.ssl().bundle()));
-            readAtOnce(builder, sets);
-            for (int i = 0; i < sets.size(); i++) {
-                sources.addBefore(markers.get(i).getName(), sets.get(i).applied.properties());
-            }
-            return new Imports(application, builder, sets);
+            readAtOnce(builder, imported);
+            unfollowed = new Unfollowed(application, builder, imported);
+            return imported;
         } catch (InvalidArgumentException | NoSuchSslBundleException e) {
             throw new ImportException(names, e);
         }

@@ -22,7 +22,7 @@ import org.jspecify.annotations.Nullable;
 /** A set that the application imports: the version in use, the latest one in the cluster, and the saved copy. */
 final class ImportedSet {
     final SetLocation location;
-    Version applied;
+    volatile Version applied;
     /** It differs from the applied version while the application refuses it. */
     Version latest;
 

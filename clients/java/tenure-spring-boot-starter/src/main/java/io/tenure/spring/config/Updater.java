@@ -1,7 +1,6 @@
 package io.tenure.spring.config;
 
 import io.tenure.config.Config;
-import io.tenure.config.InvalidConfigException;
 import io.tenure.internal.runtime.Arguments;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -11,40 +10,42 @@ import java.util.TreeSet;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
-import org.springframework.boot.context.properties.source.ConfigurationPropertySources;
+import org.springframework.beans.factory.BeanCreationException;
+import org.springframework.boot.SpringApplication;
 import org.springframework.boot.logging.LogLevel;
 import org.springframework.context.ConfigurableApplicationContext;
-import org.springframework.core.env.AbstractEnvironment;
-import org.springframework.core.env.ConfigurableEnvironment;
-import org.springframework.util.ClassUtils;
 
 /** Applies new versions of the imported sets to a running application, or keeps the last values if the new ones are invalid. */
 final class Updater {
     private static final Log LOG = LogFactory.getLog(Updater.class);
-    private static final boolean HAS_CLOUD =
-            ClassUtils.isPresent("org.springframework.cloud.context.scope.refresh.RefreshScope", Updater.class.getClassLoader());
 
     private final ConfigurableApplicationContext context;
+    private final SpringApplication application;
     private final List<ImportedSet> sets;
     private final @Nullable CloudRefresh cloud;
     private final LogLevels logLevels;
+    private final Object lock;
 
-    Updater(ConfigurableApplicationContext context, List<ImportedSet> sets) {
+    Updater(ConfigurableApplicationContext context, SpringApplication application, List<ImportedSet> sets) {
         this.context = context;
+        this.application = application;
         this.sets = sets;
-        cloud = HAS_CLOUD ? new CloudRefresh(context) : null;
+        cloud = Snapshot.HAS_CLOUD ? new CloudRefresh(context) : null;
         logLevels = new LogLevels(context);
+        lock = cloud == null ? this : cloud.lock();
     }
 
-    synchronized void offer(ImportedSet set, Config config) {
-        if (config.equals(set.latest.config()) || !context.isActive()) {
-            return;
-        }
-        set.latest = Version.of(set.location, config);
-        if (set.pendingChanges().isEmpty()) {
-            adoptSameValues(set);
-        } else if (!tryApplyLatest(set)) {
-            endOverrides(set);
+    void offer(ImportedSet set, Config config) {
+        synchronized (lock) {
+            if (config.equals(set.latest.config()) || !context.isActive()) {
+                return;
+            }
+            set.latest = Version.of(set.location, config);
+            if (set.pendingChanges().isEmpty()) {
+                adoptSameValues(set);
+            } else if (!tryApplyLatest(set)) {
+                endOverrides(set);
+            }
         }
     }
 
@@ -57,7 +58,7 @@ final class Updater {
                 validate(List.of(published), hidden);
             }
             set.applied = set.latest;
-        } catch (InvalidConfigException e) {
+        } catch (RuntimeException e) {
             LOG.warn(set.location + " will be invalid when its overrides end: " + e.getMessage());
         }
     }
@@ -81,49 +82,43 @@ final class Updater {
         changed.forEach((set, version) -> keys.addAll(version.differenceTo(set.applied)));
         List<Version> versions = List.copyOf(changed.values());
         try {
-            validate(versions, keys);
-            installOrUndo(versions, changed.keySet().stream().map(set -> set.applied).toList(), keys);
+            installOrUndo(validate(versions, keys), versions, keys);
         } catch (RuntimeException e) {
-            LOG.error("keeping the last values of " + changed.keySet().stream().map(set -> set.location).toList() + ": " + e.getMessage());
+            LOG.error("keeping the last values of " + changed.keySet().stream().map(set -> set.location).toList() + ": " + describe(e));
             return false;
         }
         changed.forEach(this::confirm);
         return true;
     }
 
-    private void validate(List<Version> versions, Set<String> keys) {
+    /** The messages of Spring's errors can contain values, even decrypted ones. */
+    private static String describe(RuntimeException error) {
+        return error instanceof BeanCreationException failed
+                ? "Error creating bean " + failed.getBeanName() + ": " + failed.getMostSpecificCause().getClass().getName()
+                : String.valueOf(error.getMessage());
+    }
+
+    private Snapshot validate(List<Version> versions, Set<String> keys) {
         versions.forEach(Version::checkNames);
-        new Validation(context, environmentWith(List.of()), environmentWith(versions)).run(keys);
-    }
-
-    /** Returns a copy of the environment that has these versions. */
-    private ConfigurableEnvironment environmentWith(List<Version> versions) {
-        ConfigurableEnvironment copy = new AbstractEnvironment() {};
-        context.getEnvironment().getPropertySources().stream()
-                .filter(source -> !ConfigurationPropertySources.isAttachedConfigurationPropertySource(source))
-                .forEach(copy.getPropertySources()::addLast);
-        replace(copy, versions);
-        ConfigurationPropertySources.attach(copy);
-        return copy;
-    }
-
-    private static void replace(ConfigurableEnvironment environment, List<Version> versions) {
-        versions.forEach(version -> environment.getPropertySources().replace(version.properties().getName(), version.properties()));
+        Snapshot candidate = Snapshot.with(versions, context, application);
+        new Validation(context, new Snapshot(context.getEnvironment()), candidate).run(keys);
+        return candidate;
     }
 
     /** The code of a refreshed bean can refuse values that the validation has accepted. */
-    private void installOrUndo(List<Version> versions, List<Version> previous, Set<String> keys) {
+    private void installOrUndo(Snapshot candidate, List<Version> versions, Set<String> keys) {
+        Snapshot previous = new Snapshot(context.getEnvironment());
         try {
-            install(versions, keys);
+            install(candidate, versions, keys);
         } catch (RuntimeException e) {
-            install(previous, keys);
+            install(previous, versions, keys);
             throw e;
         }
     }
 
-    private void install(List<Version> versions, Set<String> keys) {
+    private void install(Snapshot snapshot, List<Version> versions, Set<String> keys) {
         Map<String, LogLevel> levels = LogLevels.in(context.getEnvironment());
-        replace(context.getEnvironment(), versions);
+        snapshot.copyTo(context.getEnvironment().getPropertySources(), versions);
         logLevels.update(levels);
         if (cloud != null) {
             cloud.run(keys);

@@ -11,6 +11,8 @@ import java.io.PrintStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import org.awaitility.core.ThrowingRunnable;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.AutoClose;
@@ -29,6 +31,7 @@ abstract class ImportFixture {
     final Tenure tenure = server.client();
     @TempDir
     Path folder;
+    final List<String> arguments = new ArrayList<>(List.of("--argument=command line"));
     private final PrintStream stdout = System.out;
     private final ByteArrayOutputStream output = new ByteArrayOutputStream();
 
@@ -55,7 +58,7 @@ abstract class ImportFixture {
                 "spring.config.import=" + imports, String.join("\n", lines)));
         // TENURE_ENDPOINTS would take precedence over the file.
         return new SpringApplicationBuilder(application).web(WebApplicationType.NONE).environment(new AbstractEnvironment() {})
-                .run("--spring.config.location=" + folder + "/", "--argument=command line");
+                .properties("spring.config.location=" + folder + "/").run(arguments.toArray(String[]::new));
     }
 
     static void eventually(ThrowingRunnable assertion) {

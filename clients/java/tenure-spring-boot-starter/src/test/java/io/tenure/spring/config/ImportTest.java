@@ -39,6 +39,14 @@ class ImportTest extends ImportFixture {
     }
 
     @Test
+    void fractionsAreExactTexts() throws IOException {
+        tenure.config("shop").publish(Map.of("a", 0.0001, "b", 1.5, "c", 1e7));
+        try (var context = start(Shop.class, "tenure:shop")) {
+            assertThat(context.getEnvironment().resolvePlaceholders("${a} ${b} ${c}")).isEqualTo("0.0001 1.5 10000000");
+        }
+    }
+
+    @Test
     void precedenceIsThatOfOtherImportsAndAProfileCanChooseTheCluster() throws IOException {
         tenure.config("common").publish(Map.of("b", "common", "c", "common"));
         tenure.config("shop").publish(Map.of("c", "shop", "d", "shop", "argument", "shop"));
@@ -55,6 +63,15 @@ class ImportTest extends ImportFixture {
         start(Shop.class, "optional:tenure:shop", "tenure.endpoints=").close();
         start(Shop.class, "tenure:shop", "tenure.enabled=false").close();
         try (var context = start(Shop.class, "optional:tenure:shop")) {
+            tenure.config("shop").put("a", 1);
+            eventually(() -> assertThat(context.getEnvironment().getProperty("a")).isEqualTo("1"));
+        }
+    }
+
+    @Test
+    void bootsSettingMakesEachSetOptional() throws IOException {
+        arguments.add("--spring.config.on-not-found=ignore");
+        try (var context = start(Shop.class, "tenure:shop")) {
             tenure.config("shop").put("a", 1);
             eventually(() -> assertThat(context.getEnvironment().getProperty("a")).isEqualTo("1"));
         }
