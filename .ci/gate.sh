@@ -134,6 +134,7 @@ stage_java() {
 
 fetch_java() {
 	need openssl openssl
+	scripts/install.sh debian redis-server
 	# The stage downloads the rest, because the other modules need the client's jar.
 	mvn -q -B -f clients/java/tenure-client dependency:resolve
 	for project in spring micronaut kiwi grpc-java; do mvn -q -B -f "compat/$project" dependency:resolve; done

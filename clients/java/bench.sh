@@ -26,9 +26,10 @@
 # - A contender holds the lock for 10 µs. The run fails if two hold it at once.
 # - In `held`, each client has its own JVM. Threads are those that the client has added. CPU time is that of the whole JVM.
 #
-# The suite `caches` compares the cache managers of Tenure, Caffeine and Redisson through @Cacheable. It takes about 4 minutes.
+# The suite `caches` compares the cache managers of Tenure, Caffeine and Spring Data Redis through @Cacheable. It takes about 4 minutes.
+# - Redis' cache has its defaults: Lettuce, and Java's serialization.
 # - One thread reads 100 cached keys in turn. A value is a record, or a list of 20 mutable objects. The systems take turns as above.
-# - CPU time is that of the calling thread. So it leaves out Redisson's I/O threads and Redis, which the elapsed time includes.
+# - CPU time is that of the calling thread. So it leaves out Lettuce's I/O threads and Redis, which the elapsed time includes.
 # - Then two instances take turns to change and evict one key, 100 times for each round, with pauses of 0 to 30 ms. Each instance has two
 #   readers, and a load takes 5 ms. A read is stale if it misses a change whose @CacheEvict had returned before the read began.
 set -euo pipefail

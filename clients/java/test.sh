@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Lints the libraries for Java, tests them on real servers, and installs them in Maven's local repository. Needs OpenSSL 3.
+# Unless redis-server is on the PATH, it unpacks that of Debian.
 #
 #   clients/java/test.sh                    all modules, and the starter also on Spring Boot 4
 #   clients/java/test.sh MAVEN_OPTION…      a part, such as: --projects tenure-client -Dtest=TlsTest
@@ -31,6 +32,7 @@ maven() { mvn --batch-mode --no-transfer-progress --fail-at-end --file "$root/cl
 if [ "${1:-}" = --on ]; then
 	maven --projects tenure-client,tenure-lock4j -Dmaven.test.skip=false -DexcludedGroups= "${@:3}" verify
 else
+	PATH="$("$root/scripts/install.sh" debian redis-server):$PATH"
 	maven -Pcheck "$@" install
 	[ $# -gt 0 ] || maven -Pcheck,boot4 --projects tenure-spring-boot-starter test
 fi

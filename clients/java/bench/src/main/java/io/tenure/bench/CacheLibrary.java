@@ -2,19 +2,21 @@ package io.tenure.bench;
 
 import io.tenure.spring.TenureAutoConfiguration;
 import io.tenure.spring.cache.TenureCacheAutoConfiguration;
+import java.net.URI;
 import java.util.Map;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Function;
-import org.redisson.spring.cache.RedissonSpringCacheManager;
 import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.caffeine.CaffeineCacheManager;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.env.MapPropertySource;
+import org.springframework.data.redis.cache.RedisCacheManager;
+import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 
-/** The compared cache managers. Caffeine has Tenure's default TTL and size limit. Redisson has none, which is its fastest setting. */
+/** The compared cache managers. Caffeine has Tenure's default TTL and size limit. Spring's Redis cache has none. */
 enum CacheLibrary implements Column {
-    TENURE("Tenure"), CAFFEINE("Caffeine"), REDISSON("Redisson");
+    TENURE("Tenure"), CAFFEINE("Caffeine"), REDIS("Spring Data Redis");
 
     private final String title;
 
@@ -46,8 +48,12 @@ enum CacheLibrary implements Column {
                 manager.setCacheSpecification("maximumSize=10000,expireAfterWrite=10m");
                 return manager;
             });
-            case REDISSON -> context.registerBean(
-                    CacheManager.class, () -> new RedissonSpringCacheManager(Library.redissonClient(addresses.apply(Server.REDIS))));
+            case REDIS -> {
+                URI server = URI.create("redis://" + addresses.apply(Server.REDIS));
+                context.registerBean(LettuceConnectionFactory.class,
+                        () -> new LettuceConnectionFactory(server.getHost(), server.getPort()));
+                context.registerBean(CacheManager.class, () -> RedisCacheManager.create(context.getBean(LettuceConnectionFactory.class)));
+            }
         }
         context.refresh();
         return context.getBean(Catalog.class);

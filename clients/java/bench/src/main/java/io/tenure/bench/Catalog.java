@@ -1,5 +1,6 @@
 package io.tenure.bench;
 
+import java.io.Serializable;
 import java.math.BigDecimal;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -10,15 +11,17 @@ import java.util.stream.LongStream;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.Cacheable;
 
-/** The bean whose cached methods {@link CacheSuite} calls. Its database is one growing number. */
+/** The bean whose cached methods {@link CacheSuite} calls. Its database is one growing number. Only Redis needs serializable values. */
 class Catalog {
     private static final Duration LOAD_TIME = Duration.ofMillis(5);
 
     private final AtomicLong database;
 
-    record Product(long id, String name, BigDecimal price) {}
+    record Product(long id, String name, BigDecimal price) implements Serializable {}
 
-    static final class Offer {
+    static final class Offer implements Serializable {
+        private static final long serialVersionUID = 1L;
+
         long id;
         String seller;
 

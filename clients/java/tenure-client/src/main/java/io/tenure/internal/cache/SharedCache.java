@@ -5,8 +5,8 @@ import static java.util.concurrent.CompletableFuture.completedFuture;
 import com.google.protobuf.ByteString;
 import io.tenure.StoreFullException;
 import io.tenure.Subscription;
-import io.tenure.UnavailableException;
 import io.tenure.cache.CacheOptions;
+import io.tenure.etcd.Compare;
 import io.tenure.etcd.TxnRequest;
 import io.tenure.etcd.TxnResponse;
 import io.tenure.internal.keys.KeyRange;
@@ -60,14 +60,23 @@ public final class SharedCache {
     }
 
     public CompletableFuture<Lookup> read(String key) {
-        return unlessBypassed(() -> {
-            Mirror mirror = caches.mirror;
-            if (mirror == null || !mirror.isUsable()) {
-                return core.store.get(range(key).key).thenApply(kv -> new Lookup(kv, null, null));
-            }
-            PartialCopy.Slot slot = copy.slot(range(key).key);
-            return slot.found.thenApply(found -> new Lookup(found.isEmpty() ? null : found.get(0), slot, mirror));
-        });
+        return unlessBypassed(() -> readInSameHistory(key));
+    }
+
+    private CompletableFuture<Lookup> readInSameHistory(String key) {
+        SharedHistory history = caches.history;
+        String before = history.id;
+        return lookUp(key).thenCompose(found -> found.kv == null ? completedFuture(found)
+                : history.check().thenCompose(done -> history.id.equals(before) ? completedFuture(found) : readInSameHistory(key)));
+    }
+
+    private CompletableFuture<Lookup> lookUp(String key) {
+        Mirror mirror = caches.mirror;
+        if (mirror == null || !mirror.isUsable()) {
+            return core.store.get(range(key).key).thenApply(kv -> new Lookup(kv, null, null));
+        }
+        PartialCopy.Slot slot = copy.slot(range(key).key);
+        return slot.found.thenApply(found -> new Lookup(found.isEmpty() ? null : found.get(0), slot, mirror));
     }
 
     /** Completes when the key may have changed, or after a while, so that the next read notices an outage. */
@@ -102,8 +111,7 @@ public final class SharedCache {
     private CompletableFuture<Optional<Subscription>> writeMark(String key, Lookup seen, HeldLease lease) {
         ByteString full = range(key).key;
         Subscription release = () -> core.loop.execute(() -> core.grants.release(lease, ""));
-        TxnRequest conditions = changes.ifUnguarded(groups(key), 0).toBuilder()
-                .addCompare(Ops.modifiedAt(full, seen.kv == null ? 0 : seen.kv.getModRevision())).build();
+        TxnRequest conditions = changes.ifUnguarded(groups(key), 0).toBuilder().addCompare(isAs(key, seen)).build();
         CompletableFuture<TxnResponse> written =
                 caches.entries.put(Entries.of(full, Fill.MARK).toBuilder().setLease(lease.id).build(), 0, conditions);
         Futures.onFailure(written, error -> release.close());
@@ -148,19 +156,51 @@ public final class SharedCache {
         });
     }
 
+    /** Stores a value whatever has happened to its key, and discards the running loads. If that fails, it deletes the entry and fails. */
+    public CompletableFuture<Void> put(String key, byte[] value, @Nullable Guards guards) {
+        return core.loop.submit(() -> {
+            TxnRequest stamp = changes.stamp(Changes.group(name, key), guards == null ? 0 : guards.writer);
+            CompletableFuture<Void> put = reporting(write(key, value, stamp.toBuilder())).thenCompose(done -> Futures.done());
+            Futures.onFailure(put, error -> {
+                if (!(error instanceof StoreFullException)) {
+                    clearLater();
+                }
+            });
+            return Futures.recover(put, StoreFullException.class,
+                    full -> change(key, null, Version.UNKNOWN, guards).thenCompose(done -> Futures.failed(full)));
+        });
+    }
+
+    /** Stores a value if the entry is still as a read has found it, and then discards the running loads. */
+    public CompletableFuture<Boolean> replace(String key, Lookup seen, byte[] value) {
+        return unlessBypassed(() -> write(key, value, changes.stamp(Changes.group(name, key), 0).toBuilder().addCompare(isAs(key, seen)))
+                .thenApply(TxnResponse::getSucceeded));
+    }
+
+    private Compare isAs(String key, Lookup seen) {
+        return Ops.modifiedAt(range(key).key, seen.kv == null ? 0 : seen.kv.getModRevision());
+    }
+
     private CompletableFuture<Boolean> store(String key, byte[] value, TxnRequest.Builder txn, long writer) {
+        return write(key, value, txn.mergeFrom(changes.ifUnguarded(groups(key), writer))).thenApply(done -> {
+            if (!done.getSucceeded()) {
+                changes.removeAbandonedGuards(groups(key), done);
+            }
+            return done.getSucceeded();
+        });
+    }
+
+    private CompletableFuture<TxnResponse> write(String key, byte[] value, TxnRequest.Builder txn) {
         ByteString full = range(key).key;
-        txn.mergeFrom(changes.ifUnguarded(groups(key), writer)).addSuccess(Entries.readLease(full));
+        txn.addSuccess(Entries.readLease(full));
         long sentAt = Clock.now();
         return caches.entries.put(Entries.of(full, ByteString.copyFrom(value)), ttlMillis, txn.build()).thenApply(done -> {
             changes.advance(done.getHeader().getRevision());
             if (done.getSucceeded()) {
                 caches.reportSuccess();
                 stored.add(Ops.found(done, done.getResponsesCount() - 1).get(0), (long) full.size() + value.length, sentAt);
-            } else {
-                changes.removeAbandonedGuards(groups(key), done);
             }
-            return done.getSucceeded();
+            return done;
         });
     }
 
@@ -192,8 +232,7 @@ public final class SharedCache {
 
     /** For calls whose failure only causes a load. Their errors are logged here. */
     private <T> CompletableFuture<T> unlessBypassed(Supplier<CompletableFuture<T>> call) {
-        return core.loop.submit(() -> caches.isUnreachable || needsClear
-                ? Futures.failed(new UnavailableException("the cache is bypassed until the cluster answers")) : reporting(call.get()));
+        return core.loop.submit(() -> caches.isUnreachable || needsClear ? Futures.failed(SharedCaches.bypassed()) : reporting(call.get()));
     }
 
     private <T> CompletableFuture<T> reporting(CompletableFuture<T> call) {
@@ -206,7 +245,7 @@ public final class SharedCache {
     }
 
     private KeyRange range(@Nullable String key) {
-        String values = caches.prefix + "values/" + name + "/";
+        String values = caches.values + name + "/";
         return key == null ? KeyRange.prefix(Arguments.key(values)) : KeyRange.of(Arguments.key(values + key));
     }
 }

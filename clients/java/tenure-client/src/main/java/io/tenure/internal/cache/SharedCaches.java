@@ -6,12 +6,16 @@ import io.tenure.UnavailableException;
 import io.tenure.cache.CacheOptions;
 import io.tenure.cache.Caches;
 import io.tenure.cache.Codec;
+import io.tenure.etcd.RangeRequest;
 import io.tenure.internal.keys.KeyRange;
+import io.tenure.internal.keys.Ops;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Blocking;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
@@ -27,6 +31,9 @@ public final class SharedCaches {
     final String prefix;
     final Changes changes;
     final PartitionedCopy copy;
+    final SharedHistory history;
+    /** The key of an entry is this prefix, the name of its cache, a slash, and its own key. */
+    final String values;
     @Nullable Mirror mirror;
     /** Reads then fail at once, instead of waiting for a timeout each. */
     boolean isUnreachable;
@@ -47,6 +54,9 @@ public final class SharedCaches {
         entries = ((MapHandle<?>) map).entries;
         changes = new Changes(core, prefix);
         copy = new PartitionedCopy(core.store, KeyRange.prefix(Arguments.key(prefix)), changes);
+        values = prefix + "values/";
+        history = new SharedHistory(core.store, prefix,
+                changes.endEpoch().toBuilder().addSuccess(Ops.delete(KeyRange.prefix(Arguments.key(values)))).build(), copy);
     }
 
     /** Allows and opens the strict cache. The result is that of the first attempt. Further attempts follow until {@link #close}. */
@@ -59,7 +69,8 @@ public final class SharedCaches {
         if (isClosed) {
             return Futures.done();
         }
-        return changes.refresh().thenCompose(done -> mirror == null ? open() : Futures.done()).whenComplete((done, error) -> {
+        CompletableFuture<Void> refreshed = history.check().thenCompose(done -> changes.refresh());
+        return refreshed.thenCompose(done -> mirror == null ? open() : Futures.done()).whenComplete((done, error) -> {
             isUnreachable = false;
             if (error != null) {
                 report(Futures.unwrap(error));
@@ -96,6 +107,32 @@ public final class SharedCaches {
 
     void reportSuccess() {
         reportedError = null;
+    }
+
+    /** Returns the names of the caches that have entries in the cluster. It reads one key of each. */
+    public CompletableFuture<List<String>> names() {
+        return core.loop.submit(() -> isUnreachable ? Futures.failed(bypassed()) : addNames(values, new ArrayList<>()));
+    }
+
+    private CompletableFuture<List<String>> addNames(String from, List<String> names) {
+        RangeRequest.Builder next = KeyRange.prefix(Arguments.key(values)).range().setKey(Arguments.key(from));
+        return core.store.read(next.setKeysOnly(true).setLimit(1)).thenCompose(found -> {
+            if (found.getKvsCount() == 0) {
+                return CompletableFuture.completedFuture(names);
+            }
+            String key = found.getKvs(0).getKey().toStringUtf8();
+            int slash = key.indexOf('/', values.length());
+            if (slash < 0) {
+                return addNames(key + "\0", names);
+            }
+            names.add(key.substring(values.length(), slash));
+            // This character follows the slash.
+            return addNames(key.substring(0, slash) + "0", names);
+        });
+    }
+
+    static UnavailableException bypassed() {
+        return new UnavailableException("the cache is bypassed until the cluster answers");
     }
 
     public Version version() {

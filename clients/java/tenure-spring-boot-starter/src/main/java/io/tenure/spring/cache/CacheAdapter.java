@@ -2,16 +2,15 @@ package io.tenure.spring.cache;
 
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
+import io.tenure.spring.cache.encoding.Keys;
 import java.lang.reflect.Method;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 import org.springframework.cache.Cache;
-import org.springframework.cache.support.SimpleValueWrapper;
 
-/** Implements Spring's {@link Cache} on an {@link ObjectCache}. The subclasses find out when the value of a put was computed. */
+/** Implements Spring's {@link Cache} on an {@link ObjectCache}. The subclasses differ in what they know about a put. */
 abstract class CacheAdapter implements Cache {
     final ObjectCache objects;
     /** The annotated method, whose return type the values must fit. */
@@ -22,8 +21,8 @@ abstract class CacheAdapter implements Cache {
         this.method = method;
     }
 
-    /** Notes that the caller may now load this key. */
-    abstract void missed(Object key);
+    /** Notes that the caller may now load this key. It is null if it cannot be cached. */
+    void missed(@Nullable String key) {}
 
     @Override
     public String getName() {
@@ -39,10 +38,11 @@ abstract class CacheAdapter implements Cache {
     public @Nullable ValueWrapper get(Object key) {
         ValueWrapper value = objects.peek(key);
         if (value == null) {
-            value = objects.read(key, method).value();
-        }
-        if (value == null) {
-            missed(key);
+            String text = objects.encodeKey(key);
+            value = objects.read(key, text, method).value();
+            if (value == null) {
+                missed(text);
+            }
         }
         return value;
     }
@@ -81,11 +81,6 @@ abstract class CacheAdapter implements Cache {
 
     @Override
     public @Nullable ValueWrapper putIfAbsent(Object key, @Nullable Object value) {
-        AtomicBoolean wasAbsent = new AtomicBoolean();
-        Object present = get(key, () -> {
-            wasAbsent.set(true);
-            return value;
-        });
-        return wasAbsent.get() ? null : new SimpleValueWrapper(present);
+        return objects.putIfAbsent(Keys.encode(key), value);
     }
 }

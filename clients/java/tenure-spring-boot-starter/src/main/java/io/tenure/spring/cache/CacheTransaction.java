@@ -24,7 +24,7 @@ import org.jspecify.annotations.Nullable;
  * are stored only after the commit. The future of a method can call this class from another thread, also after the end.
  */
 final class CacheTransaction {
-    /** A transaction stores no more values than this, so that a batch job neither fills the heap nor delays its commit. */
+    /** A transaction stores no more results of methods, so that a batch job neither fills the heap nor delays its commit. */
     private static final int VALUES_MAX = 1000;
     /** More concurrent writes would wait in the client, and could time out there. */
     private static final int BATCH_SIZE = 32;
@@ -37,14 +37,21 @@ final class CacheTransaction {
     private final Guards guards;
     private final ReentrantLock lock = new ReentrantLock();
     private final Set<Target> changed = new HashSet<>();
+    /** The entries that others see before the commit. A rollback evicts them. */
+    private final Set<Target> storedEarly = new HashSet<>();
     private final Map<Target, Value> values = new HashMap<>();
     private volatile boolean discardsValues;
 
     /** A null key stands for the whole cache. */
     private record Target(SharedCache cache, @Nullable String key) {}
 
+    /** It is stored only if its key has not changed since the version. Without a version, it is always stored. */
     @SuppressWarnings("ArrayRecordComponent")
-    private record Value(byte[] bytes, Version since, BooleanSupplier isOutdated) {}
+    record Value(byte[] bytes, @Nullable Version since, BooleanSupplier isOutdated) {
+        static Value unconditional(byte[] bytes) {
+            return new Value(bytes, null, () -> false);
+        }
+    }
 
     CacheTransaction(Version start, boolean canWrite, Guards guards) {
         this.start = start;
@@ -70,7 +77,7 @@ final class CacheTransaction {
             if (value == null || value.isOutdated.getAsBoolean()) {
                 return null;
             }
-            return Blocking.join(cache.isUnchanged(key, value.since)) ? value.bytes : null;
+            return value.since == null || Blocking.join(cache.isUnchanged(key, value.since)) ? value.bytes : null;
         } finally {
             lock.unlock();
         }
@@ -82,7 +89,7 @@ final class CacheTransaction {
         try {
             Target target = new Target(cache, key);
             // An eviction can come before the write to the database, so a later load can still be old.
-            if (discardsValues || changed.contains(target) || changed.contains(new Target(cache, null))) {
+            if (discardsValues || isChanged(target)) {
                 return false;
             } else if ((canWrite || !changed.isEmpty()) && !ended.isDone()) {
                 return keep(target, new Value(value, since, () -> false));
@@ -94,19 +101,52 @@ final class CacheTransaction {
         }
     }
 
-    void change(SharedCache cache, @Nullable String key, byte @Nullable [] value, Version since, BooleanSupplier isOutdated) {
+    private boolean isChanged(Target target) {
+        return changed.contains(target) || changed.contains(new Target(target.cache, null));
+    }
+
+    /** Without a value, it evicts. */
+    void change(SharedCache cache, @Nullable String key, @Nullable Value value) {
         lock.lock();
         try {
+            Target target = new Target(cache, key);
             if (ended.isDone()) {
-                Blocking.join(cache.change(key, discardsValues ? null : value, since, null));
+                Blocking.join(change(target, discardsValues ? null : value, null));
                 return;
             }
-            Target target = new Target(cache, key);
             changed.add(target);
-            values.keySet().removeIf(other -> other.cache.equals(cache) && (key == null || key.equals(other.key)));
+            if (key == null) {
+                values.keySet().removeIf(other -> other.cache.equals(cache));
+            } else {
+                values.remove(target);
+            }
             Blocking.join(cache.guard(key, guards));
             if (value != null) {
-                keep(target, new Value(value, since, isOutdated));
+                keep(target, value);
+            }
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    private CompletableFuture<?> change(Target target, @Nullable Value value, @Nullable Guards own) {
+        if (value == null) {
+            return target.cache.change(target.key, null, start, own);
+        }
+        return value.since == null ? target.cache.put(requireNonNull(target.key), value.bytes, own)
+                : target.cache.change(target.key, value.bytes, value.since, own);
+    }
+
+    /** Notes a value that the caller has already stored in the cluster. */
+    void noteStored(SharedCache cache, String key, byte[] value) {
+        lock.lock();
+        try {
+            Target target = new Target(cache, key);
+            storedEarly.add(target);
+            values.remove(target);
+            // The commit repeats the earlier evictions.
+            if (isChanged(target)) {
+                keep(target, Value.unconditional(value));
             }
         } finally {
             lock.unlock();
@@ -114,7 +154,7 @@ final class CacheTransaction {
     }
 
     private boolean keep(Target target, Value value) {
-        boolean hasRoom = values.size() < VALUES_MAX;
+        boolean hasRoom = value.since == null || values.size() < VALUES_MAX;
         if (hasRoom) {
             values.put(target, value);
         }
@@ -133,6 +173,9 @@ final class CacheTransaction {
                 discardValues();
                 values.clear();
             }
+            if (!isCommitted) {
+                changed.addAll(storedEarly);
+            }
             writeAll();
         } finally {
             if (!changed.isEmpty()) {
@@ -143,23 +186,30 @@ final class CacheTransaction {
         }
     }
 
-    /** After a failure, it no longer waits, because the timeouts would add up. The guards keep old values out. */
+    /** Clears come first, because the remaining values are newer. */
     private void writeAll() {
         List<Target> targets = Stream.concat(changed.stream(), values.keySet().stream()).distinct().toList();
-        boolean succeeds = true;
+        boolean succeeds = writeAll(targets.stream().filter(target -> target.key == null).toList(), true);
+        writeAll(targets.stream().filter(target -> target.key != null).toList(), succeeds);
+    }
+
+    /** After a failure, it no longer waits, because the timeouts would add up. The guards keep old values out. */
+    private boolean writeAll(List<Target> targets, boolean waits) {
+        boolean succeeds = waits;
         for (int i = 0; i < targets.size(); i += BATCH_SIZE) {
             List<CompletableFuture<?>> writes = new ArrayList<>();
             targets.subList(i, Math.min(i + BATCH_SIZE, targets.size())).forEach(target -> writes.add(write(target)));
             succeeds = succeeds && writes.stream().allMatch(CacheTransaction::awaitQuietly);
         }
+        return succeeds;
     }
 
     private CompletableFuture<?> write(Target target) {
         Value value = values.get(target);
         if (value == null || value.isOutdated.getAsBoolean()) {
-            return target.cache.change(target.key, null, start, guards);
+            return change(target, null, guards);
         }
-        return changed.contains(target) ? target.cache.change(target.key, value.bytes, value.since, guards)
+        return value.since == null || changed.contains(target) ? change(target, value, guards)
                 : target.cache.fill(requireNonNull(target.key), value.bytes, value.since);
     }
 }

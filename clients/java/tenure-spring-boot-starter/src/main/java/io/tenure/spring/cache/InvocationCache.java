@@ -1,6 +1,5 @@
 package io.tenure.spring.cache;
 
-import io.tenure.spring.cache.encoding.Keys;
 import java.lang.reflect.Method;
 import org.jspecify.annotations.Nullable;
 import org.springframework.cache.interceptor.CacheEvictOperation;
@@ -28,17 +27,17 @@ final class InvocationCache extends CacheAdapter {
     }
 
     @Override
-    void missed(Object key) {
+    void missed(@Nullable String key) {
         if (isLoad) {
             origin = objects.origins.current();
-            earlierKey = Keys.encode(key);
+            earlierKey = key;
         }
     }
 
     @Override
     public void put(Object key, @Nullable Object value) {
         if (!isLoad) {
-            objects.put(Keys.encode(key), value, method, origin);
+            objects.update(objects.encodeKey(key), value, method, origin);
         } else if (earlierKey != null) {
             objects.fill(earlierKey, objects.encode(value, method), origin);
         }
@@ -47,7 +46,7 @@ final class InvocationCache extends CacheAdapter {
     @Override
     public void evict(Object key) {
         if (earlierKey == null) {
-            earlierKey = Keys.encode(key);
+            earlierKey = objects.encodeKey(key);
         }
         objects.evict(earlierKey, origin);
     }

@@ -5,6 +5,7 @@ import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.cache.Cache;
@@ -32,6 +33,21 @@ final class InvocationInterceptor extends CacheInterceptor {
         configure(original::getErrorHandler, original::getKeyGenerator, original::getCacheResolver, null);
         setCacheOperationSource(original.getCacheOperationSource());
         setBeanFactory(beans);
+    }
+
+    /** Takes the annotations from the given target. That may be a proxy which the call has already entered. */
+    @Nullable Object invoke(MethodInvocation call, Object target) throws Throwable {
+        try {
+            return execute(() -> {
+                try {
+                    return call.proceed();
+                } catch (Throwable e) {
+                    throw new CacheOperationInvoker.ThrowableWrapper(e);
+                }
+            }, target, call.getMethod(), call.getArguments());
+        } catch (CacheOperationInvoker.ThrowableWrapper e) {
+            throw e.getOriginal();
+        }
     }
 
     @Override

@@ -50,6 +50,10 @@ final class Origins {
         TransactionHooks.entityManagers().forEach(manager -> entityManagerStarts.putIfAbsent(manager, shared.version()));
     }
 
+    Version now() {
+        return shared.version();
+    }
+
     Origin current() {
         CacheTransaction transaction = HAS_TRANSACTIONS ? TransactionHooks.current(shared) : null;
         Version request = requestStart.get();

@@ -1,14 +1,15 @@
 package io.tenure.spring.cache;
 
 import static java.util.Objects.requireNonNull;
+import static java.util.Objects.requireNonNullElse;
 import static java.util.concurrent.CompletableFuture.completedFuture;
 
 import io.tenure.Subscription;
 import io.tenure.TenureException;
 import io.tenure.internal.cache.Lookup;
+import io.tenure.internal.cache.Version;
 import io.tenure.internal.runtime.Blocking;
 import io.tenure.internal.runtime.Futures;
-import io.tenure.spring.cache.encoding.Keys;
 import java.lang.reflect.Method;
 import java.util.HashSet;
 import java.util.List;
@@ -35,16 +36,19 @@ final class SingleLoad {
 
     private final ObjectCache objects;
     private final Object key;
-    private final String text;
+    /** It is null if the key cannot be cached. */
+    private final @Nullable String text;
     private final @Nullable Method method;
     private @Nullable ValueWrapper found;
     private Subscription mark = () -> {};
+    /** It is null unless this caller has asked for the mark. */
+    private @Nullable Version markedAt;
 
     SingleLoad(ObjectCache objects, Object key, @Nullable Method method) {
         this.objects = objects;
         this.key = key;
         this.method = method;
-        text = Keys.encode(key);
+        text = objects.encodeKey(key);
     }
 
     @Nullable Object get(Callable<?> loader) {
@@ -114,10 +118,10 @@ final class SingleLoad {
     /** Returns the mark of another caller to wait for. Otherwise, it has found the value, or this caller must load it. */
     private @Nullable Lookup attempt() {
         while (true) {
-            ObjectCache.Read read = objects.read(key, method);
+            ObjectCache.Read read = objects.read(key, text, method);
             Lookup lookup = read.lookup();
             found = read.value();
-            if (found != null || lookup == null || RUNNING.get().contains(List.of(objects, text))) {
+            if (found != null || lookup == null || RUNNING.get().contains(id())) {
                 return null;
             } else if (lookup.isLoading()) {
                 return lookup;
@@ -129,7 +133,8 @@ final class SingleLoad {
 
     private boolean mayLoad(Lookup seen) {
         try {
-            Optional<Subscription> own = Blocking.join(objects.shared.mark(text, seen));
+            markedAt = objects.origins.now();
+            Optional<Subscription> own = Blocking.join(objects.shared.mark(requireNonNull(text), seen));
             mark = own.orElse(mark);
             return own.isPresent();
         } catch (TenureException e) {
@@ -138,8 +143,12 @@ final class SingleLoad {
         }
     }
 
+    private List<Object> id() {
+        return List.of(objects, requireNonNullElse(text, ""));
+    }
+
     private <T> T run(Callable<T> loader) throws Exception {
-        List<Object> id = List.of(objects, text);
+        List<Object> id = id();
         boolean isOutermost = RUNNING.get().add(id);
         try {
             return loader.call();
@@ -154,9 +163,15 @@ final class SingleLoad {
     }
 
     private void store(@Nullable Object value, Origins.Origin origin) {
+        if (text == null) {
+            return;
+        }
         CompletableFuture<Boolean> stored = completedFuture(true);
         try {
-            if (objects.fill(text, objects.encode(value, method), origin)) {
+            byte[] bytes = objects.encode(value, method);
+            if (bytes == null && markedAt != null) {
+                objects.markUncacheable(text, markedAt);
+            } else if (objects.fill(text, bytes, origin)) {
                 stored = requireNonNull(origin.transaction()).ended.copy().orTimeout(COMMIT_WAIT_MILLIS, TimeUnit.MILLISECONDS);
             }
         } finally {

@@ -8,6 +8,7 @@ import io.tenure.spring.internal.EarlyPostProcessor;
 import jakarta.servlet.Filter;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.stream.Stream;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
@@ -20,15 +21,20 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnExpression;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Bindable;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.interceptor.CacheAspectSupport;
 import org.springframework.cache.interceptor.CacheInterceptor;
+import org.springframework.cache.interceptor.CacheOperationSource;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.core.env.Environment;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.TransactionManager;
+import org.springframework.util.function.SingletonSupplier;
 
 /** Enables caching, and creates the {@link TenureCacheManager}, if {@code tenure.cache.namespace} is set. */
 @AutoConfiguration(after = TenureAutoConfiguration.class, beforeName = {
@@ -42,9 +48,18 @@ public final class TenureCacheAutoConfiguration {
     TenureCacheAutoConfiguration() {}
 
     @Bean
-    TenureCacheManager tenureCacheManager(Tenure tenure, TenureCacheProperties properties, ConfigurableListableBeanFactory beans) {
+    TenureCacheManager tenureCacheManager(Tenure tenure, TenureCacheProperties properties, ConfigurableListableBeanFactory beans,
+            Environment environment) {
         List<String> packages = AutoConfigurationPackages.has(beans) ? AutoConfigurationPackages.get(beans) : List.of();
-        return new TenureCacheManager(tenure, properties, new ValueCodec(packages, beans.getBeanClassLoader()));
+        List<String> listed = Binder.get(environment).bind("spring.cache.cache-names", Bindable.listOf(String.class)).orElse(List.of());
+        return new TenureCacheManager(tenure, properties, new ValueCodec(packages, beans.getBeanClassLoader()),
+                SingletonSupplier.of(() -> Stream.concat(listed.stream(), namesInAnnotations(beans)).distinct().toList()));
+    }
+
+    private static Stream<String> namesInAnnotations(ConfigurableListableBeanFactory beans) {
+        return beans.getBeanProvider(CacheOperationSource.class).stream()
+                .flatMap(source -> BeanMethod.all(beans).flatMap(method -> method.ownCacheOperations(source)))
+                .flatMap(operation -> operation.getCacheNames().stream());
     }
 
     @Bean
@@ -65,6 +80,16 @@ public final class TenureCacheAutoConfiguration {
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(ConfigurableTransactionManager.class)
     static class Transactions {
+        @Bean
+        static AdviceOrder tenureCacheAdviceOrder() {
+            return new AdviceOrder();
+        }
+
+        @Bean
+        SmartInitializingSingleton tenureCacheReactiveTransactions(ConfigurableListableBeanFactory beans) {
+            return () -> ReactiveTransactions.refuse(beans);
+        }
+
         @Bean
         SmartInitializingSingleton tenureCacheTransactions(TenureCacheManager caches, ObjectProvider<TransactionManager> managers) {
             return () -> managers.forEach(manager -> {

@@ -12,11 +12,16 @@ import io.tenure.internal.cache.SharedCaches;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Blocking;
 import io.tenure.spring.cache.encoding.ValueCodec;
+import java.net.URLDecoder;
 import java.net.URLEncoder;
 import java.util.Collection;
+import java.util.Collections;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeSet;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Supplier;
 import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
 
@@ -30,13 +35,15 @@ public final class TenureCacheManager implements CacheManager, AutoCloseable {
 
     private final TenureCacheProperties properties;
     private final ValueCodec codec;
+    private final Supplier<List<String>> declaredNames;
     private final Map<String, Cache> caches = new ConcurrentHashMap<>();
 
-    TenureCacheManager(Tenure tenure, TenureCacheProperties properties, ValueCodec codec) {
+    TenureCacheManager(Tenure tenure, TenureCacheProperties properties, ValueCodec codec, Supplier<List<String>> declaredNames) {
         Arguments.require(properties.namespace().matches("[A-Za-z0-9][A-Za-z0-9._-]{0,63}"),
                 "tenure.cache.namespace must have 1 to 64 characters of A-Za-z0-9._- and start with a letter or digit");
         this.properties = properties;
         this.codec = codec;
+        this.declaredNames = declaredNames;
         String prefix = "/spring-caches/" + properties.namespace() + "/";
         shared = new SharedCaches(tenure, prefix);
         origins = new Origins(shared);
@@ -70,9 +77,17 @@ public final class TenureCacheManager implements CacheManager, AutoCloseable {
         return new DirectCache(new ObjectCache(name, bytes, origins, codec, settings.copyValues()));
     }
 
+    /** Returns the caches that this instance declares or has used. If the cluster answers, it adds all caches that have entries. */
     @Override
     public Collection<String> getCacheNames() {
-        return Set.copyOf(caches.keySet());
+        Set<String> names = new TreeSet<>(caches.keySet());
+        names.addAll(declaredNames.get());
+        try {
+            Blocking.join(shared.names()).forEach(name -> names.add(URLDecoder.decode(name, UTF_8)));
+        } catch (TenureException e) {
+            // The actuator asks at the start, which must also succeed in an outage.
+        }
+        return Collections.unmodifiableSet(names);
     }
 
     /** Releases the lease of the strict cache. The entries stay in the cluster. */

@@ -30,7 +30,7 @@ public record TenureCacheProperties(
         @DefaultValue("10m") @DurationUnit(ChronoUnit.SECONDS) Duration ttl,
         @DefaultValue("10000") int maxEntries,
         @DefaultValue("16MB") DataSize maxSize,
-        @DefaultValue("false") boolean copyValues,
+        @DefaultValue("true") boolean copyValues,
         @DefaultValue Map<String, Overrides> caches) {
     /**
      * The settings in which one cache differs from the others.

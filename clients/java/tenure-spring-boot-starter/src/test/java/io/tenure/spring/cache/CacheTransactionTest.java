@@ -137,10 +137,32 @@ class CacheTransactionTest extends TwoInstances {
     }
 
     @Test
-    void aTransactionChangesOnlyItsCopyOfAValue() {
-        first.get(key, new ArrayList<>(List.of("a")));
-        first.transaction().executeWithoutResult(status -> ((List<?>) first.get(key, null)).clear());
-        assertThat(first.get(key, null)).isEqualTo(List.of("a"));
+    void aDirectPutIsAlwaysStoredAtTheCommit() {
+        first.transaction().executeWithoutResult(status -> {
+            first.cache("items").clear();
+            first.cache("items").put(key, "new");
+            elsewhere(() -> second.bean().evict(key));
+            assertThat(first.get(key, "loaded")).isEqualTo("new");
+            assertNotCached();
+        });
+        assertThat(second.get(key, "loaded")).isEqualTo("new");
+    }
+
+    @Test
+    void putIfAbsentWinsAtOnceAndARollbackUndoesIt() {
+        for (boolean commits : List.of(false, true)) {
+            first.transaction().executeWithoutResult(status -> {
+                if (commits) {
+                    first.bean().evict(key);
+                } else {
+                    status.setRollbackOnly();
+                }
+                assertThat(first.cache("items").putIfAbsent(key, "first")).isNull();
+                elsewhere(() -> second.transaction().executeWithoutResult(
+                        other -> assertThat(second.cache("items").putIfAbsent(key, "second").get()).isEqualTo("first")));
+            });
+            assertThat(second.cache("items").get(key, String.class)).isEqualTo(commits ? "first" : null);
+        }
     }
 
     @Test

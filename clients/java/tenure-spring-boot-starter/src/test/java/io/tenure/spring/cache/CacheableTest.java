@@ -3,6 +3,7 @@ package io.tenure.spring.cache;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.tenure.cache.CodecException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -12,7 +13,7 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
-import org.springframework.cache.Cache;
+import org.springframework.cache.CacheManager;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
@@ -21,7 +22,7 @@ class CacheableTest extends TwoInstances {
     enum Mode {
         PLAIN, SYNC, FUTURE, SYNC_FUTURE, MONO;
 
-        Object get(Instance instance, String key, Supplier<?> body) {
+        Object get(Instance instance, Object key, Supplier<?> body) {
             return switch (this) {
                 case PLAIN -> instance.bean().get(key, body);
                 case SYNC -> instance.bean().getOnce(key, body);
@@ -146,14 +147,64 @@ class CacheableTest extends TwoInstances {
     }
 
     @Test
-    void aDirectPutAfterAMissIsCheckedToo() {
-        Cache cache = first.cache("items");
-        assertThat(cache.get(key)).isNull();
-        second.bean().evict(key);
-        cache.put(key, "old");
-        assertThat(cache.get(key)).isNull();
-        cache.put(key, "new");
-        assertThat(second.cache("items").putIfAbsent(key, "other").get()).isEqualTo("new");
+    void aDirectPutDiscardsARunningLoad() {
+        first.bean().get(key, overtakenBy(() -> second.cache("items").put(key, "new")));
+        assertThat(first.get(key, "loaded")).isEqualTo("new");
+        chooseKey();
+        first.bean().getOnce(key, overtakenBy(() -> assertThat(second.cache("items").putIfAbsent(key, "new")).isNull()));
+        assertThat(first.get(key, "loaded")).isEqualTo("new");
+    }
+
+    @Test
+    void aNewInstanceKnowsAllCaches() {
+        try (Instance old = start(server, "tenure.cache.namespace=names");
+                Instance fresh = start(server, "tenure.cache.namespace=names", "spring.cache.cache-names=x,y")) {
+            List.of("a", "a/b", "a-b", "a0", "茶 1").forEach(name -> List.of(1, 2).forEach(item -> old.cache(name).put(item, item)));
+            assertThat(fresh.context().getBean(CacheManager.class).getCacheNames())
+                    .containsExactlyInAnyOrder("a", "a/b", "a-b", "a0", "茶 1", "items", "x", "y");
+        }
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void anUnsupportedKeyIsNeverCached(Mode mode) {
+        Object unsupported = new Object();
+        assertThat(mode.get(first, unsupported, () -> "a")).isEqualTo("a");
+        assertThat(mode.get(first, unsupported, () -> "b")).isEqualTo("b");
+    }
+
+    @Test
+    void aChangeWithAnUnsupportedKeyClearsTheCache() {
+        Object unsupported = new Object();
+        for (Runnable change : List.<Runnable>of(() -> first.bean().evict(unsupported), () -> first.bean().put(unsupported, () -> 1),
+                () -> first.bean().evictBefore(unsupported, () -> 1), () -> first.cache("items").put(unsupported, 1))) {
+            second.get(key, "old");
+            change.run();
+            assertThat(second.cache("items").get(key)).isNull();
+        }
+    }
+
+    @Test
+    void putIfAbsentFailsIfItCannotStore() {
+        assertThatThrownBy(() -> first.cache("items").putIfAbsent(key, new Thread())).isInstanceOf(CodecException.class);
+        assertThatThrownBy(() -> first.cache("items").putIfAbsent(new Object(), 1)).isInstanceOf(CodecException.class);
+    }
+
+    @ParameterizedTest
+    @EnumSource(names = {"SYNC", "SYNC_FUTURE"})
+    void syncCallersDoNotTakeTurnsForAnUnsupportedValue(Mode mode) {
+        int callerCount = 6;
+        AtomicInteger loadCount = new AtomicInteger();
+        var calls = IntStream.range(0, callerCount).mapToObj(i -> CompletableFuture.supplyAsync(
+                () -> mode.get(i % 2 == 0 ? first : second, key, () -> {
+                    if (loadCount.incrementAndGet() > 1) {
+                        eventually(() -> assertThat(loadCount).hasValue(callerCount));
+                    }
+                    return Thread.currentThread();
+                }), threads)).toList();
+        calls.forEach(CompletableFuture::join);
+        mode.get(first, key, () -> "supported");
+        assertThat(second.get(key, "loaded")).isEqualTo("supported");
     }
 
     @Test
@@ -174,13 +225,15 @@ class CacheableTest extends TwoInstances {
     }
 
     @Test
-    void hitsShareOneObjectUnlessCopiesAreOn() {
-        List<String> loaded = new ArrayList<>(List.of("a"));
-        first.get(key, loaded);
-        eventually(() -> assertThat(first.get(key, null)).isEqualTo(loaded).isNotSameAs(loaded).isSameAs(first.get(key, null)));
-        try (Instance copying = start(server, "tenure.cache.caches.items.copy-values=true")) {
-            ((List<?>) copying.get(key, null)).clear();
-            assertThat(copying.get(key, null)).isEqualTo(loaded);
+    void hitsShareOnlyImmutableValuesUnlessCopiesAreOff() {
+        first.get(key, new ArrayList<>(List.of("a")));
+        first.get(key + 2, List.of("a"));
+        eventually(() -> assertThat(first.get(key + 2, null)).isSameAs(first.get(key + 2, null)));
+        assertThat(first.get(key, null)).isEqualTo(List.of("a")).isNotSameAs(first.get(key, null));
+        try (Instance sharing = start(server, "tenure.cache.caches.items.copy-values=false")) {
+            eventually(() -> assertThat(sharing.get(key, null)).isSameAs(sharing.get(key, null)));
+            sharing.transaction().executeWithoutResult(status -> ((List<?>) sharing.get(key, null)).clear());
+            assertThat(sharing.get(key, null)).isEqualTo(List.of("a"));
         }
     }
 

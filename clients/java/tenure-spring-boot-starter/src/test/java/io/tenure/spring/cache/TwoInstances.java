@@ -11,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 import org.awaitility.Awaitility;
 import org.awaitility.core.ThrowingRunnable;
@@ -118,7 +119,12 @@ abstract class TwoInstances {
     }
 
     static Instance start(TenureServer server, String... properties) {
+        return start(server, context -> {}, properties);
+    }
+
+    static Instance start(TenureServer server, Consumer<AnnotationConfigApplicationContext> beans, String... properties) {
         var context = new AnnotationConfigApplicationContext();
+        beans.accept(context);
         TestPropertyValues.of("tenure.endpoints=" + server.endpoint(), "tenure.request-timeout=60s", "tenure.cache.namespace=shop")
                 .and(properties).applyTo(context);
         context.registerBean(DataSourceTransactionManager.class,

@@ -130,13 +130,17 @@ enum Container {
         }
     }
 
-    /** Returns null if this kind is modifiable. */
-    @Nullable Object unmodifiableView(Object container) {
+    boolean isUnmodifiable() {
+        return this == UNMODIFIABLE_LIST || this == UNMODIFIABLE_SET || this == UNMODIFIABLE_MAP;
+    }
+
+    /** Returns what callers get of a filled container. */
+    Object view(Object container) {
         return switch (this) {
             case UNMODIFIABLE_LIST -> Collections.unmodifiableList((List<?>) container);
             case UNMODIFIABLE_SET -> Collections.unmodifiableSet((Set<?>) container);
             case UNMODIFIABLE_MAP -> Collections.unmodifiableMap((Map<?, ?>) container);
-            default -> null;
+            default -> container;
         };
     }
 }

@@ -1,6 +1,8 @@
 package io.tenure.spring.cache.encoding;
 
 import io.tenure.cache.CodecException;
+import io.tenure.internal.runtime.Arguments;
+import java.util.concurrent.Callable;
 
 /** The constants of stored values. A value is the version and one node. A node is one of these tags and its content. */
 final class Format {
@@ -31,6 +33,17 @@ final class Format {
     static void check(boolean condition, String problem) {
         if (!condition) {
             throw new CodecException(problem, null);
+        }
+    }
+
+    /** Runs code that calls the classes of the program, and reports each failure as a {@link CodecException}. */
+    static <T> T convert(Callable<T> conversion) {
+        try {
+            return conversion.call();
+        } catch (CodecException e) {
+            throw e;
+        } catch (Exception | LinkageError | StackOverflowError e) {
+            throw new CodecException("the conversion has failed with " + Arguments.quote(e.toString()), e);
         }
     }
 }

@@ -8,15 +8,19 @@ import io.tenure.internal.runtime.Arguments;
 import java.lang.reflect.Array;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
+import java.net.InetAddress;
+import java.net.URL;
 import java.security.MessageDigest;
 import java.util.Collection;
 import java.util.Date;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+import java.util.TimeZone;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
@@ -36,13 +40,13 @@ public final class Keys {
     public static String encode(Object key) {
         Arguments.present("key", key);
         try {
-            return ValueCodec.convert(() -> {
+            return Format.convert(() -> {
                 String text = print(key, 0);
                 return text.length() <= LENGTH_MAX ? text
                         : "#" + HexFormat.of().formatHex(MessageDigest.getInstance("SHA-256").digest(text.getBytes(UTF_8)));
             });
         } catch (CodecException e) {
-            throw new CodecException("cannot use this " + key.getClass().getName() + " as the key of a cache: " + e.getMessage()
+            throw new CodecException("cannot use a " + key.getClass().getName() + " as a key: " + e.getMessage()
                     + ". Choose a key in the annotation, such as key = \"#order.id\"", e);
         }
     }
@@ -55,7 +59,7 @@ public final class Keys {
         try {
             // The classes of keys must not become known for stored values.
             KnownClasses classes = new KnownClasses(List.of(), null);
-            return ValueCodec.convert(() -> Optional.ofNullable(new ValueReader(classes, new ValueWriter(classes).write(key)).read())
+            return Format.convert(() -> Optional.ofNullable(new ValueReader(classes, new ValueWriter(classes).write(key)).read().get())
                     .filter(copy -> copy.equals(key) && copy.hashCode() == key.hashCode())).orElse(null);
         } catch (CodecException e) {
             return null;
@@ -68,7 +72,17 @@ public final class Keys {
             return "null";
         }
         Class<?> type = Scalars.typeOf(key);
-        if (Scalars.contains(type)) {
+        if (key instanceof Locale locale && !Locale.forLanguageTag(locale.toLanguageTag()).equals(locale)) {
+            return join("locale", Stream.of(locale.getLanguage(), locale.getCountry(), locale.getVariant(), locale.toLanguageTag())
+                    .map(Keys::quote));
+        } else if (key instanceof InetAddress address) {
+            // Its equals ignores the host name.
+            return "address'" + HexFormat.of().formatHex(address.getAddress()) + "'";
+        } else if (key instanceof URL url) {
+            return "url" + quote(url.toExternalForm());
+        } else if (key instanceof TimeZone zone && TimeZone.getTimeZone(zone.getID()).equals(zone)) {
+            return "zone" + quote(zone.getID());
+        } else if (Scalars.contains(type)) {
             return (type.getPackageName().equals("java.lang") ? type.getSimpleName() : type.getName()) + quote(Scalars.print(key));
         } else if (key instanceof Class<?> || key instanceof Method) {
             return quote(key.toString());
@@ -108,7 +122,7 @@ public final class Keys {
             return key;
         }
         List<Field> fields = Shape.of(key.getClass()).fields();
-        Object copy = Shape.allocate(key.getClass());
+        Object copy = Shape.allocator(key.getClass()).newInstance();
         ReflectionUtils.shallowCopyFieldState(key, copy);
         for (Field field : fields) {
             ReflectionUtils.setField(field, copy, defaultOf(field));

@@ -36,9 +36,13 @@ final class LazyAssociations {
         return isProxy(value) ? call(call(value, "getHibernateLazyInitializer"), "getImplementation") : value;
     }
 
+    static boolean isReference(Class<?> type) {
+        return type.getName().equals(REFERENCE);
+    }
+
     /** Replaces a reference with a proxy. */
-    static Object resolve(Object value) {
-        return value.getClass().getName().equals(REFERENCE) ? call(value, "readResolve") : value;
+    static Object resolve(Object reference) {
+        return call(reference, "readResolve");
     }
 
     private static boolean isProxy(Object value) {

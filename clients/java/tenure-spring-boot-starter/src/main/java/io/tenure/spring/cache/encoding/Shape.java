@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.stream.Stream;
 import java.util.zip.CRC32;
 import org.springframework.objenesis.SpringObjenesis;
+import org.springframework.objenesis.instantiator.ObjectInstantiator;
 import org.springframework.util.ReflectionUtils;
 
 /** The fields of a class of the program. The fingerprint changes with their names and types, for example in a rolling deploy. */
@@ -36,9 +37,9 @@ record Shape(List<Field> fields, int fingerprint) {
         return SHAPES.get(type);
     }
 
-    /** Creates an object without running a constructor. */
-    static Object allocate(Class<?> type) {
-        return OBJENESIS.newInstance(type);
+    /** The result creates objects without running a constructor. */
+    static ObjectInstantiator<?> allocator(Class<?> type) {
+        return OBJENESIS.getInstantiatorOf(type);
     }
 
     static boolean isOfJdk(Class<?> type) {

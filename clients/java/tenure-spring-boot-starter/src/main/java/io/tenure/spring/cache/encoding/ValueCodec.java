@@ -1,7 +1,6 @@
 package io.tenure.spring.cache.encoding;
 
 import io.tenure.cache.CodecException;
-import io.tenure.internal.runtime.Arguments;
 import java.lang.reflect.Method;
 import java.util.Collections;
 import java.util.IdentityHashMap;
@@ -9,12 +8,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.stream.StreamSupport;
 import org.jspecify.annotations.Nullable;
-import org.springframework.cache.Cache;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.ResolvableType;
 import org.springframework.util.ClassUtils;
@@ -28,9 +25,6 @@ public final class ValueCodec {
     private final KnownClasses classes;
     private final Map<Method, ResolvableType> valueTypes = new ConcurrentHashMap<>();
 
-    /** A value, and whether a caller could change any part of it. */
-    public record Decoded(@Nullable Object get, boolean isMutable) implements Cache.ValueWrapper {}
-
     /** The packages are those of the application. */
     public ValueCodec(List<String> packages, @Nullable ClassLoader loader) {
         classes = new KnownClasses(packages, loader);
@@ -38,21 +32,20 @@ public final class ValueCodec {
 
     /** Refuses a value that it cannot read back. */
     public byte[] encode(@Nullable Object value, @Nullable Method method) {
-        byte[] bytes = convert(() -> new ValueWriter(classes).write(value));
+        byte[] bytes = Format.convert(() -> new ValueWriter(classes).write(value));
         decode(bytes, method);
         return bytes;
     }
 
     /** Refuses a value that the method could not return, because another version of the application has stored it. */
     public Decoded decode(byte[] bytes, @Nullable Method method) {
-        return convert(() -> {
+        return Format.convert(() -> {
             ResolvableType type = method == null ? ResolvableType.NONE : valueTypes.computeIfAbsent(method, this::declare);
-            ValueReader reader = new ValueReader(classes, bytes);
-            Object value = reader.read();
-            if (!fits(type, value, Collections.newSetFromMap(new IdentityHashMap<>()))) {
+            Decoded value = new ValueReader(classes, bytes).read();
+            if (!fits(type, value.get(), Collections.newSetFromMap(new IdentityHashMap<>()))) {
                 throw new CodecException("it does not come back as a " + type, null);
             }
-            return new Decoded(value, reader.isMutable);
+            return value;
         });
     }
 
@@ -85,15 +78,5 @@ public final class ValueCodec {
 
     private static boolean allFit(ResolvableType type, Iterable<?> elements, Set<Object> seen) {
         return StreamSupport.stream(elements.spliterator(), false).allMatch(element -> fits(type, element, seen));
-    }
-
-    static <T> T convert(Callable<T> conversion) {
-        try {
-            return conversion.call();
-        } catch (CodecException e) {
-            throw e;
-        } catch (Exception | LinkageError | StackOverflowError e) {
-            throw new CodecException("the conversion has failed with " + Arguments.quote(e.toString()), e);
-        }
     }
 }

@@ -13,6 +13,8 @@ import jakarta.persistence.OneToMany;
 import java.io.File;
 import java.lang.reflect.Method;
 import java.math.BigDecimal;
+import java.net.InetAddress;
+import java.net.URI;
 import java.nio.file.Path;
 import java.sql.Timestamp;
 import java.time.Instant;
@@ -25,11 +27,15 @@ import java.util.EnumSet;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.SimpleTimeZone;
+import java.util.TimeZone;
 import java.util.TreeMap;
 import java.util.TreeSet;
+import java.util.concurrent.Callable;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -51,6 +57,20 @@ class EncodingTest {
     record Box<T>(T content) {}
 
     record Units(EnumSet<TimeUnit> allowed, EnumMap<TimeUnit, Long> limits) {}
+
+    record Route(List<?> stops) {
+        Route {
+            stops = List.copyOf(stops);
+        }
+    }
+
+    static final class Holder {
+        final Object content;
+
+        Holder(Object content) {
+            this.content = content;
+        }
+    }
 
     interface Methods {
         Box<Delivery> delivery();
@@ -97,7 +117,7 @@ class EncodingTest {
 
     @SuppressWarnings("unchecked")
     private <T> T copy(T value) {
-        return (T) codec.decode(codec.encode(value, null), null).get();
+        return (T) codec.decode(codec.encode(value, null), null).copy().get();
     }
 
     @Test
@@ -108,6 +128,39 @@ class EncodingTest {
                 new Units(EnumSet.noneOf(TimeUnit.class), new EnumMap<>(TimeUnit.class)), Path.of("a"), new File("a"), ISO_8859_1,
                 new PageImpl<>(List.of(1), PageRequest.of(0, 1, Sort.by("name")), 9))
                 .forEach(value -> assertThat(copy(value)).isEqualTo(value).hasSameClassAs(value));
+    }
+
+    @Test
+    void immutableValuesAreShared() {
+        Holder twice = new Holder("a");
+        List.of(new Route(List.of(new Parcel("a"))), Map.of(1, Set.of(2)), Optional.of(1), List.of(twice, twice)).forEach(value -> {
+            Decoded decoded = codec.decode(codec.encode(value, null), null);
+            assertThat(decoded.isMutable()).isFalse();
+            assertThat(decoded.copy().get()).isSameAs(decoded.get());
+        });
+    }
+
+    @Test
+    void copiesShareNoMutablePart() {
+        List.of(new ArrayList<>(), new byte[1], new long[1], new String[][] {{"a"}}, new Timestamp(1), Category.of(1, "a", null),
+                EnumSet.of(TimeUnit.DAYS)).forEach(part -> {
+                    Decoded decoded = codec.decode(codec.encode(new Route(List.of(Optional.of(new Holder(part)))), null), null);
+                    List<Object> parts = Stream.of(decoded, decoded.copy(), decoded.copy())
+                            .map(copy -> ((Holder) ((Optional<?>) ((Route) copy.get()).stops().get(0)).orElseThrow()).content).toList();
+                    assertThat(decoded.isMutable()).isTrue();
+                    assertThat(parts.get(1)).isEqualTo(part).isNotSameAs(parts.get(0)).isNotSameAs(parts.get(2));
+                });
+    }
+
+    @Test
+    @SuppressWarnings("deprecation") // Only this constructor gives a locale without a language tag.
+    void commonClassesOfTheJdkAreKeys() throws Exception {
+        Callable<List<String>> texts = () -> Stream.of(InetAddress.getByName("127.0.0.1"), InetAddress.getByName("127.0.0.2"),
+                URI.create("file:/a").toURL(), URI.create("file:/b").toURL(), URI.create("file:/a"), TimeZone.getTimeZone("UTC"),
+                TimeZone.getTimeZone("GMT+01:00"), TimeZone.getTimeZone("Asia/Tokyo"), Locale.US, Locale.ROOT, new Locale("en_US"),
+                new Locale("en_GB"), new Locale("no", "NO", "NY"), new Locale("nn", "NO")).map(Keys::encode).toList();
+        assertThat(texts.call()).doesNotHaveDuplicates().isEqualTo(texts.call()).contains("java.util.Locale'en-US'");
+        assertThatThrownBy(() -> Keys.encode(new SimpleTimeZone(1, "UTC"))).isInstanceOf(CodecException.class);
     }
 
     @Test
@@ -127,7 +180,7 @@ class EncodingTest {
         ValueCodec other = new ValueCodec(List.of(), getClass().getClassLoader());
         assertThatThrownBy(() -> other.decode(bytes, null)).hasMessageContaining("has not used the class");
         Method method = Methods.class.getMethod("delivery");
-        assertThat(other.decode(bytes, method)).isEqualTo(new ValueCodec.Decoded(new Box<>(new Parcel("a")), false));
+        assertThat(other.decode(bytes, method).get()).isEqualTo(new Box<>(new Parcel("a")));
         assertThatThrownBy(() -> other.decode(codec.encode(new Box<>(1), null), method)).hasMessageContaining("does not come back");
     }
 
