@@ -3,7 +3,6 @@ package io.tenure.internal.cache;
 import com.google.protobuf.ByteString;
 import io.tenure.StoreFullException;
 import io.tenure.etcd.TxnRequest;
-import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Ops;
 import io.tenure.internal.keys.Store;
 import io.tenure.internal.runtime.Arguments;

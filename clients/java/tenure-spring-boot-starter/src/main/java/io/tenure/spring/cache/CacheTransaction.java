@@ -24,7 +24,7 @@ import org.jspecify.annotations.Nullable;
  * are stored only after the commit. The future of a method can call this class from another thread, also after the end.
  */
 final class CacheTransaction {
-    /** A transaction stores no more results of methods, so that a batch job neither fills the heap nor delays its commit. */
+    /** A transaction stores at most so many results, so that a batch job neither fills the heap nor delays its commit. */
     private static final int VALUES_MAX = 1000;
     /** More concurrent writes would wait in the client, and could time out there. */
     private static final int BATCH_SIZE = 32;

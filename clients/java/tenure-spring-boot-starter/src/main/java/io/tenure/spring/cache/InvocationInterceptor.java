@@ -1,20 +1,28 @@
 package io.tenure.spring.cache;
 
+import static java.util.Objects.requireNonNull;
+
+import io.tenure.spring.cache.encoding.ValueCodec;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
+import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.cache.Cache;
+import org.springframework.cache.interceptor.CacheEvictOperation;
 import org.springframework.cache.interceptor.CacheInterceptor;
 import org.springframework.cache.interceptor.CacheOperation;
 import org.springframework.cache.interceptor.CacheOperationInvocationContext;
 import org.springframework.cache.interceptor.CacheOperationInvoker;
 import org.springframework.cache.interceptor.CacheResolver;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.function.SingletonSupplier;
 import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
@@ -29,7 +37,10 @@ final class InvocationInterceptor extends CacheInterceptor {
     /** The evictions to repeat for the methods that this thread is running. Those of the innermost method come last. */
     private static final ThreadLocal<List<Runnable>> EVICTIONS = ThreadLocal.withInitial(ArrayList::new);
 
+    private final transient Supplier<ValueCodec> codec;
+
     InvocationInterceptor(CacheInterceptor original, BeanFactory beans) {
+        codec = SingletonSupplier.of(() -> beans.getBean(TenureCacheManager.class).codec);
         configure(original::getErrorHandler, original::getKeyGenerator, original::getCacheResolver, null);
         setCacheOperationSource(original.getCacheOperationSource());
         setBeanFactory(beans);
@@ -83,7 +94,8 @@ final class InvocationInterceptor extends CacheInterceptor {
         int outerCount = evictions.size();
         Object result;
         try {
-            result = super.execute(invoker, target, method, arguments);
+            result = HAS_REACTOR && method.getReturnType() == Flux.class ? executeFlux(invoker, target, method, arguments)
+                    : super.execute(invoker, target, method, arguments);
         } catch (Throwable failure) {
             try {
                 take(evictions, outerCount).run();
@@ -93,6 +105,18 @@ final class InvocationInterceptor extends CacheInterceptor {
             throw failure;
         }
         return evictions.size() == outerCount ? result : runAfter(result, take(evictions, outerCount));
+    }
+
+    /** Spring stores the elements only at the end, when the subscriber may have changed them. So the subscriber gets copies. */
+    private @Nullable Object executeFlux(CacheOperationInvoker invoker, Object target, Method method, Object[] arguments) {
+        AtomicBoolean hasRun = new AtomicBoolean();
+        Object result = super.execute(() -> {
+            hasRun.set(true);
+            return invoker.invoke();
+        }, target, method, arguments);
+        boolean stores = hasRun.get() && !new BeanMethod(method, AopProxyUtils.ultimateTargetClass(target))
+                .ownCacheOperations(requireNonNull(getCacheOperationSource())).allMatch(CacheEvictOperation.class::isInstance);
+        return stores && result instanceof Flux<?> flux ? flux.map(codec.get()::copyIfPossible) : result;
     }
 
     private static Runnable take(List<Runnable> evictions, int outerCount) {

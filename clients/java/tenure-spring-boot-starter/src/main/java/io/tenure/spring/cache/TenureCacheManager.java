@@ -32,9 +32,9 @@ import org.springframework.cache.CacheManager;
 public final class TenureCacheManager implements CacheManager, AutoCloseable {
     final SharedCaches shared;
     final Origins origins;
+    final ValueCodec codec;
 
     private final TenureCacheProperties properties;
-    private final ValueCodec codec;
     private final Supplier<List<String>> declaredNames;
     private final Map<String, Cache> caches = new ConcurrentHashMap<>();
 

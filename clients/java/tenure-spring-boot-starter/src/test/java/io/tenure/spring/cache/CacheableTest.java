@@ -224,6 +224,20 @@ class CacheableTest extends TwoInstances {
         assertThat(second.get(key, "loaded")).isEqualTo("loaded");
     }
 
+    @ParameterizedTest
+    @EnumSource
+    void changesOfTheLoadingCallerAreNotCached(Mode mode) {
+        ((List<?>) mode.get(first, key, () -> new ArrayList<>(List.of("a")))).clear();
+        ((List<?>) mode.get(first, key, () -> "loaded")).clear();
+        assertThat(mode.get(first, key, () -> "loaded")).isEqualTo(List.of("a"));
+    }
+
+    @Test
+    void changesOfASubscriberAreNotCached() {
+        first.bean().stream(key, () -> new ArrayList<>(List.of("a"))).doOnNext(element -> ((List<?>) element).clear()).blockLast();
+        eventually(() -> assertThat(second.cache("items").get(key, List.class)).isEqualTo(List.of(List.of("a"))));
+    }
+
     @Test
     void hitsShareOnlyImmutableValuesUnlessCopiesAreOff() {
         first.get(key, new ArrayList<>(List.of("a")));

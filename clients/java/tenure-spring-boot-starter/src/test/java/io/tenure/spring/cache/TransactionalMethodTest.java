@@ -170,7 +170,7 @@ class TransactionalMethodTest {
     void reactiveTransactionsAreRefusedOnlyIfTheApplicationUsesThem() {
         start(server, with(Reactive.class)).close();
         assertThatThrownBy(() -> start(server, with(Reactive.class, Annotated.class)))
-                .hasMessageContainingAll("Bodies.publish", "Annotated.order", "Remove the annotation");
-        assertThatThrownBy(() -> start(server, with(Reactive.class, Injected.class))).hasMessageContainingAll("Bodies.publish", "Injected");
+                .hasMessageContainingAll("Bodies.", "Annotated.order", "Remove the annotation");
+        assertThatThrownBy(() -> start(server, with(Reactive.class, Injected.class))).hasMessageContainingAll("Bodies.", "Injected");
     }
 }

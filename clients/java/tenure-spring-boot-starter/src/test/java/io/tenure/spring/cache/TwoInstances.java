@@ -30,6 +30,7 @@ import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionTemplate;
+import reactor.core.publisher.Flux;
 import reactor.core.publisher.Mono;
 
 /** Gives each test class a server and two instances of one application, and each test a key of its own. */
@@ -71,6 +72,11 @@ abstract class TwoInstances {
         @Cacheable(cacheNames = "items", key = "#p0")
         public Mono<Object> publish(Object key, Supplier<?> body) {
             return Mono.fromSupplier(body);
+        }
+
+        @Cacheable(cacheNames = "items", key = "#p0")
+        public Flux<Object> stream(Object key, Supplier<?> body) {
+            return Flux.from(Mono.<Object>fromSupplier(body)).hide();
         }
 
         @CachePut(cacheNames = "items", key = "#p0")

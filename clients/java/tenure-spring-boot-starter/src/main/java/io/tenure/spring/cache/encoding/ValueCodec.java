@@ -1,5 +1,7 @@
 package io.tenure.spring.cache.encoding;
 
+import static java.util.Objects.requireNonNull;
+
 import io.tenure.cache.CodecException;
 import java.lang.reflect.Method;
 import java.util.Collections;
@@ -47,6 +49,16 @@ public final class ValueCodec {
             }
             return value;
         });
+    }
+
+    /** Returns the value itself if it is immutable or cannot be cached. */
+    public Object copyIfPossible(Object value) {
+        try {
+            Decoded copy = decode(Format.convert(() -> new ValueWriter(classes).write(value)), null);
+            return copy.isMutable() ? requireNonNull(copy.get()) : value;
+        } catch (CodecException e) {
+            return value;
+        }
     }
 
     /** Returns the type that Spring caches for a method. */

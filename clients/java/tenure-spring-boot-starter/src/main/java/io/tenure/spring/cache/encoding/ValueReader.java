@@ -66,6 +66,7 @@ final class ValueReader {
         return isImmutable ? new Plan.Shared(Plan.Copy.of(plan, 0)) : plan;
     }
 
+    @SuppressWarnings("JavaUtilDate")
     private static Plan scalar(Object value) {
         return value instanceof Date date ? copy -> date.clone() : new Plan.Shared(value);
     }
