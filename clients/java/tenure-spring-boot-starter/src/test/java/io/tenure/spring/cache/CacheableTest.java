@@ -235,7 +235,7 @@ class CacheableTest extends TwoInstances {
     @Test
     void changesOfASubscriberAreNotCached() {
         first.bean().stream(key, () -> new ArrayList<>(List.of("a"))).doOnNext(element -> ((List<?>) element).clear()).blockLast();
-        eventually(() -> assertThat(second.cache("items").get(key, List.class)).isEqualTo(List.of(List.of("a"))));
+        eventually(() -> assertThat(second.cache("items").get(key, Object.class)).isEqualTo(List.of(List.of("a"))));
     }
 
     @Test
