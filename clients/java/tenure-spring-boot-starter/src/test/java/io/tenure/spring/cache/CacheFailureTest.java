@@ -76,7 +76,7 @@ class CacheFailureTest {
         String backup = directory.resolve("backup").toString();
         String data = directory.resolve("data").toString();
         String nextEndpoint;
-        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
+        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
             nextEndpoint = "http://127.0.0.1:" + free.getLocalPort();
         }
         try (TenureServer server = TenureServer.start();

@@ -30,7 +30,7 @@ class RedisContractTest extends CacheContract {
     @BeforeAll
     void start(@TempDir Path directory) throws IOException {
         int port;
-        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getByName(HOST))) {
+        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
             port = free.getLocalPort();
         }
         server = new ProcessBuilder("redis-server", "--bind", HOST, "--port", Integer.toString(port), "--save", "")

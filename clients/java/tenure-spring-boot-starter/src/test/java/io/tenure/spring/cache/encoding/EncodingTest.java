@@ -155,7 +155,7 @@ class EncodingTest {
     @Test
     @SuppressWarnings("deprecation") // Only this constructor gives a locale without a language tag.
     void commonClassesOfTheJdkAreKeys() throws Exception {
-        Callable<List<String>> texts = () -> Stream.of(InetAddress.getByName("127.0.0.1"), InetAddress.getByName("127.0.0.2"),
+        Callable<List<String>> texts = () -> Stream.of(InetAddress.getLoopbackAddress(), InetAddress.getByAddress(new byte[4]),
                 URI.create("file:/a").toURL(), URI.create("file:/b").toURL(), URI.create("file:/a"), TimeZone.getTimeZone("UTC"),
                 TimeZone.getTimeZone("GMT+01:00"), TimeZone.getTimeZone("Asia/Tokyo"), Locale.US, Locale.ROOT, new Locale("en_US"),
                 new Locale("en_GB"), new Locale("no", "NO", "NY"), new Locale("nn", "NO")).map(Keys::encode).toList();
