@@ -26,13 +26,19 @@ import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Lazy;
 import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 
 /** Creates the executor. The starter needs Boot 3, so without it, this class creates the client from the same properties. */
 @Configuration(proxyBeanMethods = false)
-@AutoConfigureAfter(name = "io.tenure.spring.TenureAutoConfiguration")
+@AutoConfigureAfter(name = {
+    "io.tenure.spring.TenureAutoConfiguration",
+    "org.springframework.boot.autoconfigure.transaction.TransactionAutoConfiguration",
+    "org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration"
+})
+@Import({LockAdvisors.class, CommitCheck.class})
 @AutoConfigureBefore(LockAutoConfiguration.class)
 @ConditionalOnProperty(name = "tenure.enabled", matchIfMissing = true)
 public final class TenureLock4jAutoConfiguration {

@@ -41,12 +41,15 @@ public final class TenureLockExecutor implements LockExecutor<HeldLock> {
         DistributedLock limited = expire > 0 ? named.expireAfter(Duration.ofMillis(expire)) : named;
         ThreadLock lock = limited.asJavaLock();
         try {
-            if (AnnotationInterceptor.isKeeping()) {
+            AnnotatedCall call = AnnotatedCall.acquiring();
+            if (call != null && call.keepsLock) {
                 HeldLock kept = limited.tryAcquire(Duration.ofMillis(Math.max(acquireTimeout, 0)));
                 if (kept != null) {
                     AnnotatedWork.keepUntilLimit(kept);
                 }
                 return kept;
+            } else if (call != null) {
+                call.checkEarlierReads(lock, key);
             }
             return lock.tryLock(acquireTimeout, TimeUnit.MILLISECONDS) ? lock.held() : null;
         } catch (InterruptedException e) {
@@ -55,7 +58,7 @@ public final class TenureLockExecutor implements LockExecutor<HeldLock> {
         }
     }
 
-    /** Returns false if the lock was lost, has expired, or belongs to another thread. {@code @Lock4j} logs an error then. */
+    /** Returns false if the lock was lost, has expired, or belongs to another thread. */
     @Override
     public boolean releaseLock(String key, String value, HeldLock held) {
         ThreadLock lock = tenure.lock(key).asJavaLock();

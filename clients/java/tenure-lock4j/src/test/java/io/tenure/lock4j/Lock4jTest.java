@@ -23,7 +23,6 @@ import java.nio.file.Paths;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
@@ -34,14 +33,10 @@ import java.util.zip.ZipOutputStream;
 import org.assertj.core.api.Assertions;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** The executor under the annotation and the template of lock4j. */
 class Lock4jTest {
@@ -62,11 +57,6 @@ class Lock4jTest {
         @Lock4j(name = "orders", keys = "#id", acquireTimeout = 0)
         public void pay(int id, Runnable work) {
             work.run();
-        }
-
-        @Lock4j(name = "later")
-        public Callable<String> later() {
-            return () -> "done";
         }
 
         @Lock4j(name = "once", expire = 200, autoRelease = false)
@@ -219,49 +209,10 @@ class Lock4jTest {
         }
     }
 
-    /** Has the getters that lead from Spring's EntityManagerHolder to Hibernate's statistics. */
-    public static class OpenSession {
-        public Object getEntityManager() {
-            return this;
-        }
-
-        public Object getDelegate() {
-            return this;
-        }
-
-        public Object getStatistics() {
-            return this;
-        }
-
-        public int getEntityCount() {
-            return 1;
-        }
-    }
-
-    @Test
-    @ExtendWith(OutputCaptureExtension.class)
-    void warnsOnceAboutWorkOutsideTheLock(CapturedOutput output) {
-        application.run(context -> {
-            Orders orders = context.getBean(Orders.class);
-            orders.pay(40, () -> {});
-            assertThat(output.getAll()).doesNotContain("@Lock4j on");
-            TransactionSynchronizationManager.bindResource(this, new OpenSession());
-            try {
-                orders.later().call();
-                TransactionSynchronizationManager.setActualTransactionActive(true);
-                orders.later().call();
-            } finally {
-                TransactionSynchronizationManager.unbindResource(this);
-                TransactionSynchronizationManager.clear();
-            }
-            assertThat(output.getAll()).containsOnlyOnce("the returned work").contains("JPA entities", "the caller's transaction");
-        });
-    }
-
     /** These classes need Spring, so the client's jar cannot have them. */
     @Test
     void theCopiesOfTheStartersClassesAreCurrent() {
-        for (String name : Arrays.asList("ClientCloser.java", "WorkStopper.java")) {
+        for (String name : Arrays.asList("ClientCloser.java", "WorkStopper.java", "CallerTransaction.java", "Retries.java")) {
             assertThat(classBody(new File("src/main/java/io/tenure/lock4j", name)))
                     .isEqualTo(classBody(new File("../tenure-spring-boot-starter/src/main/java/io/tenure/spring", name)));
         }

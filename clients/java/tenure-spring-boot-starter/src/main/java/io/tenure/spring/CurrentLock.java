@@ -39,11 +39,4 @@ public final class CurrentLock {
             LOCKS.remove();
         }
     }
-
-    static void checkAll() {
-        Deque<HeldLock> locks = LOCKS.get();
-        if (locks != null) {
-            locks.forEach(HeldLock::check);
-        }
-    }
 }

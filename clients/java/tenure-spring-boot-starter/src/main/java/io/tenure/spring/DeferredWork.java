@@ -4,14 +4,14 @@ import io.tenure.HeldLock;
 import io.tenure.LockLostException;
 import io.tenure.Subscription;
 import io.tenure.internal.locks.AnnotatedWork;
+import io.tenure.internal.locks.LockedWork.Body;
 import io.tenure.internal.locks.TaskLock;
+import io.tenure.internal.spring.ReturnedWork;
 import java.util.Collections;
 import java.util.Map;
 import java.util.WeakHashMap;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.Lock;
@@ -44,40 +44,20 @@ final class DeferredWork {
 
     /** Returns what the caller gets instead of the method's result. */
     @Nullable Object cover(@Nullable Object result) {
-        if (result instanceof CompletionStage<?> stage && call.method.holdsUntilComplete()) {
-            return keepUntilComplete(stage);
-        }
         Object covered = HAS_MVC && result != null ? MvcResults.cover(result, call.method, this) : null;
         if (covered != null) {
             return covered;
         } else if (result instanceof Callable<?> task && call.method.returns(Callable.class)) {
             return wrap(task);
-        } else if (result instanceof Callable || (result instanceof Future<?> future && !future.isDone())) {
-            call.method.warnOfUncoveredWork(result);
         }
-        return result;
-    }
-
-    private CompletableFuture<Object> keepUntilComplete(CompletionStage<?> stage) {
-        HeldLock held = keep();
-        // Cancelling this future does not stop the work, so it must not release the lock.
-        CompletableFuture<Object> result = new CompletableFuture<>();
-        stage.whenComplete((value, error) -> held.closeAsync().whenComplete((released, loss) -> {
-            if (error == null && loss == null) {
-                result.complete(value);
-            } else {
-                result.completeExceptionally(error == null ? loss : error);
-            }
-        }));
-        return result;
+        return ReturnedWork.cover(result, call.method.method, original, call.method.toString());
     }
 
     /** Keeps the lock after the method has returned, until the task starts or {@link #release} is called. */
-    HeldLock keep() {
+    void keep() {
         HeldLock held = AnnotatedWork.handOver(original);
         kept.set(held);
         held.coverWork(() -> {});
-        return held;
     }
 
     /** Stops keeping the lock. A task that has started has its own handle. */
@@ -93,7 +73,7 @@ final class DeferredWork {
         return () -> runTask(task::call);
     }
 
-    <E extends Exception> @Nullable Object runTask(LockedCall.Work<E> task) throws E, InterruptedException {
+    <E extends Exception> @Nullable Object runTask(Body<E> task) throws E, InterruptedException {
         return runLocked(() -> {
             Subscription scope = TaskLock.enter(call.lock);
             try (scope) {
@@ -103,7 +83,7 @@ final class DeferredWork {
     }
 
     /** The task may wait for a thread that needs its lock. That thread cannot re-enter, because it looks like any other request. */
-    private <E extends Exception> @Nullable Object runAndWarnIfSlow(LockedCall.Work<E> task) throws E {
+    private <E extends Exception> @Nullable Object runAndWarnIfSlow(Body<E> task) throws E {
         CompletableFuture<Void> timer = new CompletableFuture<>();
         timer.completeOnTimeout(null, SLOW_TASK_SECONDS, TimeUnit.SECONDS).thenRun(() -> call.method.warnOfSlowTask(call.lock));
         try {
@@ -113,14 +93,14 @@ final class DeferredWork {
         }
     }
 
-    private <E extends Exception> @Nullable Object runLocked(LockedCall.Work<E> task) throws E, InterruptedException {
+    private <E extends Exception> @Nullable Object runLocked(Body<E> task) throws E, InterruptedException {
         if (AnnotatedWork.holdsAnyName(call.lock)) {
             release();
-            return call.acquireAndRun(task);
+            return call.acquireAndRun(false, task);
         }
         HeldLock keptLock = kept.get();
         HeldLock held = keptLock != null ? keptLock.reenter() : reenterIfHeld();
-        return held == null ? call.acquireAndRun(task) : share(held, task);
+        return held == null ? call.acquireAndRun(false, task) : share(held, task);
     }
 
     /** An outer method or a transaction can still hold the lock, and wait for the task. */
@@ -132,12 +112,12 @@ final class DeferredWork {
         }
     }
 
-    private <E extends Exception> @Nullable Object share(HeldLock held, LockedCall.Work<E> task) throws E {
+    private <E extends Exception> @Nullable Object share(HeldLock held, Body<E> task) throws E {
         Lock mutex = call.method.isShared() ? new ReentrantLock() : MUTEXES.computeIfAbsent(original, unused -> new ReentrantLock());
         mutex.lock();
         try {
             AnnotatedWork.adopt(call.lock, held);
-            return call.runAndUnlock(() -> {
+            return call.runAndUnlock(false, () -> {
                 release();
                 return task.run();
             });

@@ -35,6 +35,9 @@ final class LockAdvice implements MethodInterceptor, SmartInitializingSingleton 
     public void afterSingletonsInstantiated() {
         Arguments.nanos("property tenure.lock.wait-for", properties.obtain().lock().waitFor());
         beans.getBeanProvider(Tenure.class).ifUnique(tenure -> client.obtain());
+        if (LockedCall.HAS_TRANSACTIONS) {
+            methods.all().forEach(method -> Transactions.checkOrder(method, beans));
+        }
     }
 
     /** Is only for slice tests whose client is a mock. */
@@ -50,7 +53,7 @@ final class LockAdvice implements MethodInterceptor, SmartInitializingSingleton 
         LockedMethod method = requireNonNull(methods.find(call.getMethod(), requireNonNull(call.getThis()).getClass()));
         Duration wait = method.waitFor(properties.obtain().lock().waitFor());
         LockedCall locked = new LockedCall(method, client(), method.names(call, beans), wait);
-        return locked.acquireAndRun(() -> new DeferredWork(locked).cover(call.proceed()));
+        return locked.acquireAndRun(true, () -> new DeferredWork(locked).cover(call.proceed()));
     }
 
     private Tenure client() {

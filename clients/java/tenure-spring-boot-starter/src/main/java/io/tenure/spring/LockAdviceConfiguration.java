@@ -2,8 +2,8 @@ package io.tenure.spring;
 
 import io.tenure.spring.internal.EarlyPostProcessor;
 import org.springframework.aop.Advisor;
+import org.springframework.aop.Pointcut;
 import org.springframework.aop.config.AopConfigUtils;
-import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
@@ -13,7 +13,6 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.ImportBeanDefinitionRegistrar;
 import org.springframework.context.annotation.Role;
-import org.springframework.core.Ordered;
 import org.springframework.core.env.Environment;
 import org.springframework.core.type.AnnotationMetadata;
 
@@ -22,9 +21,6 @@ import org.springframework.core.type.AnnotationMetadata;
 @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
 @Import(LockAdviceConfiguration.Proxies.class)
 final class LockAdviceConfiguration {
-    /** After method security, so that refused callers take no lock, and before transactions and caches. */
-    private static final int ORDER = Ordered.LOWEST_PRECEDENCE - 1000;
-
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static LockedMethods tenureLockedMethods(Environment environment) {
@@ -40,13 +36,18 @@ final class LockAdviceConfiguration {
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     Advisor tenureLockAdvisor(LockAdvice advice) {
-        DefaultPointcutAdvisor advisor = new DefaultPointcutAdvisor(advice.methods, advice);
-        advisor.setOrder(ORDER);
-        return advisor;
+        Pointcut notRetried = Retries.filter(advice.methods, (method, type) -> !Retries.isRetried(method, type));
+        return Retries.advisor(advice, notRetried, LockedMethod.ORDER);
     }
 
     @Bean
-    @ConditionalOnClass(name = Transactions.REQUIRED_CLASS)
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    Advisor tenureRetriedLockAdvisor(LockAdvice advice) {
+        return Retries.advisor(advice, Retries.filter(advice.methods, Retries::isRetried), Retries.ORDER);
+    }
+
+    @Bean
+    @ConditionalOnClass(name = CallerTransaction.REQUIRED_CLASS)
     static EarlyPostProcessor tenureTransactions() {
         return new Transactions();
     }

@@ -7,6 +7,9 @@ import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.ThreadLock;
 import io.tenure.internal.locks.AnnotatedWork;
+import io.tenure.internal.locks.LockedWork;
+import io.tenure.internal.locks.LockedWork.Body;
+import io.tenure.internal.spring.EarlierReads;
 import io.tenure.spring.internal.jpa.LoadedEntities;
 import java.time.Duration;
 import java.util.List;
@@ -16,22 +19,18 @@ import org.springframework.util.ClassUtils;
 
 /** One call of a method with {@link TenureLock}. It runs the method, and later the task that the method returns, under the lock. */
 final class LockedCall {
-    private static final boolean HAS_TRANSACTIONS = isPresent(Transactions.REQUIRED_CLASS);
-    private static final boolean HAS_JDBC = HAS_TRANSACTIONS && isPresent(Isolation.REQUIRED_CLASS);
+    static final boolean HAS_TRANSACTIONS = isPresent(CallerTransaction.REQUIRED_CLASS);
     private static final boolean HAS_HIBERNATE =
             isPresent("org.springframework.orm.jpa.EntityManagerHolder") && isPresent("org.hibernate.Session");
 
-    /** Code of the application. */
-    interface Work<E extends Throwable> {
-        @Nullable Object run() throws E;
-    }
-
     final LockedMethod method;
     final ThreadLock lock;
+    private final List<String> names;
     private final Duration wait;
 
     LockedCall(LockedMethod method, Tenure tenure, List<String> names, Duration wait) {
         this.method = method;
+        this.names = names;
         this.wait = wait;
         lock = method.lock(tenure, names);
     }
@@ -40,9 +39,14 @@ final class LockedCall {
         return ClassUtils.isPresent(className, LockedCall.class.getClassLoader());
     }
 
-    <E extends Throwable> @Nullable Object acquireAndRun(Work<E> work) throws E, InterruptedException {
+    /** Unlike a returned task, the method itself can suspend the caller's transaction. */
+    <E extends Throwable> @Nullable Object acquireAndRun(boolean isMethod, Body<E> body) throws E, InterruptedException {
+        boolean followsSnapshot = HAS_TRANSACTIONS && !CallerTransaction.isReentry(lock, names) && CallerTransaction.keepsSnapshot();
+        if (followsSnapshot && method.excludesOthers() && !(isMethod && CallerTransaction.isSuspendedBy(method.method, method.beanClass))) {
+            throw EarlierReads.snapshotError(method.toString());
+        }
         if (acquire()) {
-            return runAndUnlock(work);
+            return runAndUnlock(followsSnapshot, body);
         } else if (method.skips()) {
             return method.resultIfSkipped();
         }
@@ -68,51 +72,23 @@ final class LockedCall {
         }
     }
 
-    /** The calling thread must have locked the lock. */
-    <E extends Throwable> @Nullable Object runAndUnlock(Work<E> work) throws E {
-        Subscription unlock = coverUntilUnlock();
-        Subscription release = HAS_TRANSACTIONS && Transactions.unlockAfterCompletion(lock, unlock) ? () -> {} : unlock;
+    /** The calling thread must have locked the lock. A snapshot from before the lock has no newer entities to reload. */
+    <E extends Throwable> @Nullable Object runAndUnlock(boolean followsSnapshot, Body<E> body) throws E {
+        Subscription unlock = AnnotatedWork.coverUntil(lock.held(), lock::unlock);
+        LockedWork work = new LockedWork(lock.held());
+        Subscription release = HAS_TRANSACTIONS ? CallerTransaction.defer(unlock, work, followsSnapshot ? names : List.of()) : unlock;
         // This handle limits interrupts to the work, and reports a loss even if the release comes later.
         try (release; HeldLock held = lock.held().reenter()) {
             held.coverWork();
-            if (HAS_JDBC && lock.holdCount() == 1 && Isolation.keepsSnapshot()) {
-                method.warnOfOldSnapshot();
+            if (HAS_HIBERNATE && method.reloadsEntities() && lock.holdCount() == 1 && !followsSnapshot) {
+                LoadedEntities.reload(held, method.toString());
             }
-            if (HAS_HIBERNATE && method.reloadsEntities() && lock.holdCount() == 1) {
-                LoadedEntities.reload(held);
+            CurrentLock.enter(held);
+            try {
+                return work.run(method.interrupts(), body);
+            } finally {
+                CurrentLock.leave();
             }
-            return run(work, held);
-        }
-    }
-
-    /** Makes a shutdown wait for the unlock, which can follow a commit. Returns the unlock. */
-    private Subscription coverUntilUnlock() {
-        Subscription cover;
-        try {
-            cover = lock.held().coverWork(() -> {});
-        } catch (RuntimeException e) {
-            lock.unlock();
-            throw e;
-        }
-        return () -> {
-            try (cover) {
-                lock.unlock();
-            }
-        };
-    }
-
-    private <E extends Throwable> @Nullable Object run(Work<E> work, HeldLock held) throws E {
-        Subscription interrupts = method.interruptsAtRisk() ? AnnotatedWork.interruptAtRisk(held) : () -> {};
-        CurrentLock.enter(method.interruptsOnLoss() ? held.interruptOnLoss() : held);
-        try (interrupts) {
-            return work.run();
-        } catch (Throwable e) {
-            if (e instanceof InterruptedException && (method.interruptsOnLoss() || method.interruptsAtRisk())) {
-                held.check();
-            }
-            throw e;
-        } finally {
-            CurrentLock.leave();
         }
     }
 }

@@ -5,16 +5,14 @@ import io.tenure.InvalidArgumentException;
 import io.tenure.Tenure;
 import io.tenure.ThreadLock;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.spring.ReturnedWork;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.Flow;
-import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import org.aopalliance.intercept.MethodInvocation;
@@ -26,6 +24,7 @@ import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.InitializingBean;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.core.KotlinDetector;
+import org.springframework.core.Ordered;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.env.Environment;
@@ -36,19 +35,25 @@ import org.springframework.util.ReflectionUtils;
 
 /** A method with a valid {@link TenureLock}. */
 final class LockedMethod {
+    /** The order of the advice: after method security, so that refused callers take no lock, and before transactions and caches. */
+    static final int ORDER = Ordered.LOWEST_PRECEDENCE - 1000;
+    static final String LIFECYCLE_REFUSAL =
+            "Spring calls initialization and destruction methods without the lock; move the work to a method of another bean";
     private static final Log LOG = LogFactory.getLog(LockedMethod.class);
 
-    private final Method method;
+    final Method method;
+    final Class<?> beanClass;
+    private final String description;
     private final TenureLock annotation;
     private final List<NameTemplate> names;
     private final @Nullable Duration waitFor;
-    private final AtomicBoolean hasWarnedOfUncoveredWork = new AtomicBoolean();
     private final AtomicBoolean hasWarnedOfSlowTask = new AtomicBoolean();
-    private final AtomicBoolean hasWarnedOfOldSnapshot = new AtomicBoolean();
 
-    private LockedMethod(Method method, TenureLock annotation, Environment environment) {
+    private LockedMethod(Method method, Class<?> beanClass, TenureLock annotation, Environment environment) {
         this.method = method;
+        this.beanClass = beanClass;
         this.annotation = annotation;
+        description = "@TenureLock on " + ClassUtils.getQualifiedMethodName(method);
         names = Stream.of(annotation.value()).map(name -> new NameTemplate(environment.resolveRequiredPlaceholders(name), method)).toList();
         String wait = environment.resolveRequiredPlaceholders(annotation.waitFor());
         waitFor = wait.isEmpty() ? null : DurationStyle.detectAndParse(wait);
@@ -61,14 +66,17 @@ final class LockedMethod {
             return null;
         }
         try {
-            LockedMethod locked = new LockedMethod(method, annotation, environment);
+            LockedMethod locked = new LockedMethod(method, beanClass, annotation, environment);
             locked.checkAttributes();
-            locked.checkSignature(beanClass);
+            locked.checkSignature();
             return locked;
         } catch (InvalidArgumentException | IllegalArgumentException | ExpressionException e) {
-            String name = ClassUtils.getQualifiedMethodName(method);
-            throw new InvalidArgumentException("@TenureLock cannot work on " + name + ": " + e.getMessage());
+            throw refusal(method, e.getMessage());
         }
+    }
+
+    static InvalidArgumentException refusal(Method method, @Nullable String reason) {
+        return new InvalidArgumentException("@TenureLock cannot work on " + ClassUtils.getQualifiedMethodName(method) + ": " + reason);
     }
 
     private void checkAttributes() {
@@ -79,28 +87,25 @@ final class LockedMethod {
         Arguments.require(annotation.permits() > 0 || !annotation.ephemeral(), "ephemeral needs permits");
     }
 
-    private void checkSignature(Class<?> beanClass) {
+    private void checkSignature() {
         int obstacles = method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL);
         Arguments.require(obstacles == 0, "Spring cannot intercept a " + Modifier.toString(obstacles) + " method; remove the modifier");
-        Arguments.require(!isLifecycleMethod(beanClass),
-                "Spring calls initialization and destruction methods without the lock; move the work to a method of another bean");
+        Arguments.require(!isLifecycleMethod(), LIFECYCLE_REFUSAL);
         Arguments.require(!KotlinDetector.isSuspendingFunction(method), "a suspending function changes its thread; use acquireAsync()");
         Class<?> result = method.getReturnType();
-        String tooEarly = "the lock would be released before the returned " + result.getName() + " completes; use acquireAsync()";
-        if (holdsUntilComplete()) {
-            boolean isStage = returns(CompletableFuture.class) || returns(CompletionStage.class);
-            Arguments.require(isStage, "untilComplete needs the return type CompletableFuture or CompletionStage");
-        } else if (Future.class.isAssignableFrom(result) || CompletionStage.class.isAssignableFrom(result)) {
-            boolean isAsync = Stream.of(method, beanClass).anyMatch(element -> AnnotatedElementUtils.hasAnnotation(element, Async.class));
-            Arguments.require(isAsync, tooEarly + ", set untilComplete, or add @Async");
-        } else {
-            Arguments.require(!isReactive(result), tooEarly);
+        Class<?> uncovered = isReactive(result) ? result : ReturnedWork.findUncovered(method, isAsync(), true);
+        if (uncovered != null) {
+            throw new InvalidArgumentException(ReturnedWork.describe(uncovered));
         }
         boolean canSkip = result == void.class || !result.isPrimitive();
         Arguments.require(!skips() || canSkip, "a skipped call cannot return " + result + "; return an Optional or a wrapper type");
     }
 
-    private boolean isLifecycleMethod(Class<?> beanClass) {
+    private boolean isAsync() {
+        return Stream.of(method, beanClass).anyMatch(element -> AnnotatedElementUtils.hasAnnotation(element, Async.class));
+    }
+
+    private boolean isLifecycleMethod() {
         return Stream.of("jakarta.annotation.PostConstruct", "jakarta.annotation.PreDestroy")
                 .anyMatch(name -> AnnotatedElementUtils.isAnnotated(method, name))
                 || Stream.of(InitializingBean.class, DisposableBean.class)
@@ -108,7 +113,7 @@ final class LockedMethod {
     }
 
     private static boolean isReactive(Class<?> type) {
-        return Flow.Publisher.class.isAssignableFrom(type) || ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
+        return !CompletionStage.class.isAssignableFrom(type) && ReactiveAdapterRegistry.getSharedInstance().getAdapter(type) != null;
     }
 
     List<String> names(MethodInvocation call, BeanFactory beans) {
@@ -133,12 +138,13 @@ final class LockedMethod {
         return annotation.ifHeld() == TenureLock.IfHeld.SKIP;
     }
 
-    boolean interruptsOnLoss() {
-        return annotation.interruptOnLoss();
+    boolean interrupts() {
+        return annotation.interrupt();
     }
 
-    boolean interruptsAtRisk() {
-        return annotation.interruptAtRisk();
+    /** The holders of a semaphore run side by side, so they cannot rely on each other's changes. */
+    boolean excludesOthers() {
+        return annotation.permits() <= 1;
     }
 
     boolean declaresInterrupts() {
@@ -147,10 +153,6 @@ final class LockedMethod {
 
     boolean isShared() {
         return annotation.shared();
-    }
-
-    boolean holdsUntilComplete() {
-        return annotation.untilComplete();
     }
 
     boolean reloadsEntities() {
@@ -165,13 +167,6 @@ final class LockedMethod {
         return method.getReturnType() == type;
     }
 
-    void warnOfUncoveredWork(Object result) {
-        if (!hasWarnedOfUncoveredWork.getAndSet(true)) {
-            LOG.warn("@TenureLock on " + ClassUtils.getQualifiedMethodName(method) + " does not cover the work of the returned "
-                    + result.getClass().getName() + "; use the return type Callable, or CompletableFuture with untilComplete = true");
-        }
-    }
-
     void warnOfSlowTask(ThreadLock lock) {
         if (!hasWarnedOfSlowTask.getAndSet(true)) {
             LOG.warn("the task that " + ClassUtils.getQualifiedMethodName(method) + " returned still holds " + lock
@@ -184,11 +179,8 @@ final class LockedMethod {
         return method.getReturnType() == Optional.class ? Optional.empty() : null;
     }
 
-    void warnOfOldSnapshot() {
-        if (!hasWarnedOfOldSnapshot.getAndSet(true)) {
-            LOG.warn("@TenureLock on " + ClassUtils.getQualifiedMethodName(method) + " acquired its lock in a running transaction with "
-                    + "REPEATABLE READ or SERIALIZABLE, which can miss the previous holder's changes; "
-                    + "annotate the method that starts the transaction, or use READ COMMITTED");
-        }
+    @Override
+    public String toString() {
+        return description;
     }
 }

@@ -3,16 +3,22 @@ package io.tenure.spring;
 import io.tenure.spring.internal.EarlyPostProcessor;
 import java.lang.reflect.Method;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.StaticMethodMatcherPointcut;
+import org.springframework.beans.BeanUtils;
+import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
+import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.core.env.Environment;
+import org.springframework.util.StringUtils;
 
 /** Finds the methods with {@link TenureLock}. It checks all those of a bean when Spring creates it, so mistakes stop the start. */
-final class LockedMethods extends StaticMethodMatcherPointcut implements EarlyPostProcessor {
+final class LockedMethods extends StaticMethodMatcherPointcut implements EarlyPostProcessor, MergedBeanDefinitionPostProcessor {
     private final Environment environment;
     private final Map<Class<?>, Map<Method, LockedMethod>> classes = new ConcurrentHashMap<>();
 
@@ -23,9 +29,30 @@ final class LockedMethods extends StaticMethodMatcherPointcut implements EarlyPo
 
     /** Spring asks the pointcut only after the initialization methods have run. */
     @Override
-    public Object postProcessBeforeInitialization(Object bean, String name) {
-        getClassFilter().matches(bean.getClass());
-        return bean;
+    public void postProcessMergedBeanDefinition(RootBeanDefinition definition, Class<?> beanClass, String name) {
+        if (!getClassFilter().matches(beanClass)) {
+            return;
+        }
+        refuseLocked(beanClass, definition.getInitMethodNames(), "");
+        if (!definition.isPrototype()) {
+            RootBeanDefinition resolved = definition.cloneBeanDefinition();
+            resolved.setTargetType(beanClass);
+            resolved.resolveDestroyMethodIfNecessary();
+            refuseLocked(beanClass, resolved.getDestroyMethodNames(), ", or declare the bean with @Bean(destroyMethod = \"\")");
+        }
+    }
+
+    private void refuseLocked(Class<?> beanClass, String @Nullable [] names, String otherRemedy) {
+        for (String name : Objects.requireNonNullElse(names, new String[0])) {
+            Method method = BeanUtils.findMethodWithMinimalParameters(beanClass, StringUtils.unqualify(name));
+            if (method != null && find(method, beanClass) != null) {
+                throw LockedMethod.refusal(method, LockedMethod.LIFECYCLE_REFUSAL + otherRemedy);
+            }
+        }
+    }
+
+    Stream<LockedMethod> all() {
+        return classes.values().stream().flatMap(methods -> methods.values().stream());
     }
 
     @Override

@@ -15,13 +15,11 @@ import org.springframework.web.context.request.NativeWebRequest;
 import org.springframework.web.context.request.RequestContextHolder;
 import org.springframework.web.context.request.ServletRequestAttributes;
 import org.springframework.web.context.request.async.CallableProcessingInterceptor;
-import org.springframework.web.context.request.async.DeferredResult;
 import org.springframework.web.context.request.async.WebAsyncManager;
 import org.springframework.web.context.request.async.WebAsyncTask;
 import org.springframework.web.context.request.async.WebAsyncUtils;
 import org.springframework.web.method.HandlerMethod;
 import org.springframework.web.servlet.HandlerMapping;
-import org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter;
 import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody;
 
 /** The part of {@link DeferredWork} that knows the asynchronous results of Spring MVC. It is loaded only if the application has that. */
@@ -32,13 +30,7 @@ final class MvcResults {
     static @Nullable Object cover(Object result, LockedMethod method, DeferredWork work) {
         ServletRequestAttributes request = requestHandledBy(method);
         Object covered = wrap(result, work, type -> method.returns(type) || (request != null && method.returns(Object.class)));
-        if (covered == null) {
-            Object body = result instanceof ResponseEntity<?> response ? response.getBody() : result;
-            boolean isUnfinished = body instanceof DeferredResult<?> deferred && !deferred.isSetOrExpired();
-            if (isUnfinished || body instanceof ResponseBodyEmitter || body instanceof StreamingResponseBody) {
-                method.warnOfUncoveredWork(requireNonNull(body));
-            }
-        } else if (request != null) {
+        if (covered != null && request != null) {
             work.keep();
             releaseAtEnd(request, work);
         }

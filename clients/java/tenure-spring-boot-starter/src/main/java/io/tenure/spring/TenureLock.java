@@ -21,13 +21,18 @@ import java.util.Optional;
  * public void pay(Order order) { ... }
  * </pre>
  *
- * <p>The lock is acquired inside {@code @Async} and outside {@code @Transactional}. If a transaction is already open, the lock is released
- * after it completes. If the lock is no longer {@linkplain HeldLock#isHeld held} when a commit begins, the transaction rolls back. After
- * any loss, the call throws a {@link LockLostException}, even if the commit came first.
+ * <p>The lock is acquired inside {@code @Async} and {@code @Retryable}, and outside {@code @Transactional}. If a transaction is already
+ * open, the lock is released after it completes. If that transaction uses REPEATABLE READ or SERIALIZABLE, only a re-entry is allowed.
+ *
+ * <p>If the lock is {@linkplain HeldLock#isAtRisk at risk} or lost, the method is interrupted. After that, or after any loss, a transaction
+ * rolls back instead of committing, and the call throws a {@link LockLostException}. It also throws if the commit came first.
  *
  * <p>As with {@code @Transactional}, a call through {@code this} bypasses the annotation. The application does not start if the method is
- * private, static, final or reactive, is a lifecycle method such as {@code @PostConstruct}, or returns a future without {@code @Async}
- * or {@link #untilComplete}.
+ * private, static or final, is a lifecycle method such as {@code @PostConstruct}, or returns work whose end is unknown, such as a
+ * {@code DeferredResult}, an {@code SseEmitter} or a {@code Mono}.
+ *
+ * <p>The lock is held until a returned {@code CompletableFuture} or {@code CompletionStage} completes. The threads that complete it cannot
+ * re-enter the lock, and are not interrupted.
  *
  * <p>A returned {@code Callable}, {@code WebAsyncTask} or {@code StreamingResponseBody} runs under the lock too. A handler of Spring MVC
  * keeps the lock in between. The task of another method acquires it again.
@@ -64,16 +69,34 @@ public @interface TenureLock {
     /** Returns whether the semaphore is {@linkplain DistributedLock#ephemeral ephemeral}, and so leaves no key when it is idle. */
     boolean ephemeral() default false;
 
-    /** Returns whether a loss interrupts the method. The interrupt is cleared before the call returns. */
+    /**
+     * Returns whether to interrupt the method if its lock is at risk or lost. Turn it off only for code that an interrupt harms, such as
+     * code with a shared {@code FileChannel}. The method can then run beside the next holder.
+     */
+    boolean interrupt() default true;
+
+    /**
+     * Has no effect.
+     *
+     * @deprecated A loss interrupts the method by default.
+     */
+    @Deprecated
     boolean interruptOnLoss() default false;
 
-    /** Like {@link #interruptOnLoss}, but also when the lock is {@linkplain HeldLock#isAtRisk at risk}, which leaves time to stop. */
+    /**
+     * Has no effect.
+     *
+     * @deprecated A risk interrupts the method by default.
+     */
+    @Deprecated
     boolean interruptAtRisk() default false;
 
     /**
-     * Returns whether to hold the lock until the returned {@code CompletableFuture} or {@code CompletionStage} completes. The threads that
-     * complete it cannot re-enter the lock, and are not interrupted.
+     * Has no effect.
+     *
+     * @deprecated The lock is always held until a returned future completes.
      */
+    @Deprecated
     boolean untilComplete() default false;
 
     /**

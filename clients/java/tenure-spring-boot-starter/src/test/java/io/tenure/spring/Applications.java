@@ -7,6 +7,7 @@ import io.tenure.spring.integration.TenureIntegrationAutoConfiguration;
 import io.tenure.spring.shedlock.TenureShedLockAutoConfiguration;
 import io.tenure.testing.TenureServer;
 import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
 import org.awaitility.Awaitility;
 import org.awaitility.core.ConditionFactory;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
@@ -35,9 +36,11 @@ final class Applications {
         return Awaitility.await().pollInSameThread().dontCatchUncaughtExceptions().atMost(Duration.ofMinutes(1));
     }
 
-    /** Breaks a lock, and waits until its client knows. */
+    /** Breaks a lock, and waits until its client knows. An interrupt does not end the wait. */
     static void lose(TenureServer server, HeldLock held) {
-        server.run("lock", "break", held.name());
-        eventually().until(() -> !held.isHeld());
+        CompletableFuture.runAsync(() -> {
+            server.run("lock", "break", held.name());
+            eventually().until(() -> !held.isHeld());
+        }, task -> new Thread(task).start()).join();
     }
 }

@@ -19,8 +19,10 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
+import java.util.function.Function;
 import org.assertj.core.api.ThrowingConsumer;
 import org.junit.jupiter.api.Assertions;
 import org.junit.jupiter.api.AutoClose;
@@ -36,8 +38,11 @@ import org.springframework.test.web.servlet.RequestBuilder;
 import org.springframework.test.web.servlet.setup.MockMvcBuilders;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.context.request.async.DeferredResult;
 import org.springframework.web.context.request.async.WebAsyncTask;
+import org.springframework.web.servlet.mvc.method.annotation.SseEmitter;
 import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody;
+import reactor.core.publisher.Mono;
 
 /** The lock covers the tasks and futures that its method returns. */
 class DeferredWorkTest {
@@ -97,9 +102,19 @@ class DeferredWorkTest {
             return new WebAsyncTask<>(60_000L, new TaskExecutorAdapter(task -> {}), callable());
         }
 
-        @TenureLock(value = "stock", untilComplete = true)
+        @TenureLock("stock")
         CompletableFuture<String> future(CompletableFuture<String> work) {
             return work;
+        }
+
+        @TenureLock("stock")
+        CompletionStage<String> stage(CompletableFuture<String> work) {
+            return work.minimalCompletionStage();
+        }
+
+        @TenureLock("stock")
+        Object any(Object result) {
+            return result;
         }
     }
 
@@ -191,6 +206,33 @@ class DeferredWorkTest {
             SERVER.run("lock", "break", "stock");
             slow.complete("late");
             assertThatThrownBy(result::get).hasCauseInstanceOf(LockLostException.class);
+        });
+    }
+
+    @Test
+    void holdsForAStageAndForAFutureOfAnUndeclaredType() {
+        run(stock -> {
+            for (Function<CompletableFuture<String>, Object> call : List.<Function<CompletableFuture<String>, Object>>of(
+                    stock::stage, stock::any)) {
+                CompletableFuture<String> work = new CompletableFuture<>();
+                CompletionStage<?> result = (CompletionStage<?>) call.apply(work);
+                assertThat(other.lock("stock").tryAcquire()).isNull();
+                work.complete("done");
+                assertThat(result.toCompletableFuture().get()).isEqualTo("done");
+                assertThat(other.list("stock/")).isEmpty();
+            }
+        });
+    }
+
+    @Test
+    void failsACallWhoseResultTurnsOutToBeUnfinished() {
+        run(stock -> {
+            DeferredResult<String> deferred = new DeferredResult<>();
+            for (Object work : List.of(deferred, ResponseEntity.ok(new SseEmitter()), new FutureTask<>(() -> 1), Mono.never())) {
+                assertThatThrownBy(() -> stock.any(work)).hasMessageContainingAll("Stock.any", "return a CompletableFuture");
+            }
+            deferred.setResult("done");
+            assertThat(stock.any(deferred)).isSameAs(deferred);
         });
     }
 

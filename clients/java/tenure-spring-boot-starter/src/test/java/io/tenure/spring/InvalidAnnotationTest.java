@@ -5,10 +5,22 @@ import static org.assertj.core.api.Assertions.assertThat;
 import io.tenure.InvalidArgumentException;
 import jakarta.annotation.PostConstruct;
 import jakarta.annotation.PreDestroy;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.InitializingBean;
+import org.springframework.beans.factory.config.BeanDefinitionCustomizer;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.annotation.Bean;
+import org.springframework.core.NestedExceptionUtils;
+import org.springframework.http.ResponseEntity;
+import org.springframework.transaction.annotation.EnableTransactionManagement;
+import org.springframework.transaction.annotation.Isolation;
+import org.springframework.transaction.annotation.Transactional;
+import org.springframework.web.context.request.async.DeferredResult;
+import org.springframework.web.servlet.mvc.method.annotation.SseEmitter;
+import org.springframework.web.servlet.mvc.method.annotation.StreamingResponseBody;
 import reactor.core.publisher.Mono;
 
 /** An annotation that cannot work stops the start, and the error names its method. */
@@ -22,9 +34,60 @@ class InvalidAnnotationTest {
 
     static class Unfinished {
         @TenureLock("a")
-        CompletableFuture<String> work() {
+        Future<String> work() {
             return new CompletableFuture<>();
         }
+    }
+
+    static class Deferred {
+        @TenureLock("a")
+        DeferredResult<String> work() {
+            return new DeferredResult<>();
+        }
+    }
+
+    static class Emitting {
+        @TenureLock("a")
+        ResponseEntity<SseEmitter> work() {
+            return ResponseEntity.ok(new SseEmitter());
+        }
+    }
+
+    static class StreamingLater {
+        @TenureLock("a")
+        CompletableFuture<ResponseEntity<StreamingResponseBody>> work() {
+            return new CompletableFuture<>();
+        }
+    }
+
+    static class Plain {
+        @TenureLock("a")
+        public void work() {}
+    }
+
+    static class Closing implements AutoCloseable {
+        @Override
+        @TenureLock("a")
+        public void close() {}
+    }
+
+    public static class Pool {
+        @TenureLock("a")
+        public void shutdown() {}
+    }
+
+    static class PoolFactory {
+        @Bean
+        Object pool() {
+            return new Pool();
+        }
+    }
+
+    @EnableTransactionManagement(order = 0)
+    static class TransactionFirst {
+        @TenureLock("a")
+        @Transactional(isolation = Isolation.SERIALIZABLE)
+        public void work() {}
     }
 
     static class Final {
@@ -84,9 +147,12 @@ class InvalidAnnotationTest {
         void work() {}
     }
 
-    static class WithoutFuture {
-        @TenureLock(value = "a", untilComplete = true)
-        void work() {}
+    static class WithDeprecatedAttributes {
+        @SuppressWarnings("deprecation")
+        @TenureLock(value = "a", untilComplete = true, interruptAtRisk = true, interruptOnLoss = true)
+        CompletableFuture<String> work() {
+            return new CompletableFuture<>();
+        }
     }
 
     static class Primitive {
@@ -99,7 +165,11 @@ class InvalidAnnotationTest {
     @Test
     void refusesSignatures() {
         assertRefused(Reactive.class, "Mono");
-        assertRefused(Unfinished.class, "@Async");
+        assertRefused(Unfinished.class, "return a CompletableFuture");
+        assertRefused(Deferred.class, "DeferredResult");
+        assertRefused(Emitting.class, "SseEmitter");
+        assertRefused(StreamingLater.class, "StreamingResponseBody");
+        assertRefused(TransactionFirst.class, "remove the order");
         assertRefused(Final.class, "final method");
         assertRefused(Primitive.class, "cannot return int");
     }
@@ -112,6 +182,24 @@ class InvalidAnnotationTest {
     }
 
     @Test
+    void refusesTheLifecycleMethodsOfABeanDefinition() {
+        assertRefused(Closing.class, "close", "without the lock");
+        assertRefused(application().withUserConfiguration(PoolFactory.class), Pool.class.getName() + ".shutdown", "destroyMethod");
+        List<BeanDefinitionCustomizer> definitions =
+                List.of(bean -> bean.setInitMethodName("work"), bean -> bean.setDestroyMethodName("work"));
+        for (BeanDefinitionCustomizer definition : definitions) {
+            assertRefused(application().withBean(Plain.class, Plain::new, definition), "Plain.work", "without the lock");
+        }
+    }
+
+    @Test
+    void acceptsDeprecatedAttributesAndMethodsThatSpringDoesNotCall() {
+        application().withUserConfiguration(WithDeprecatedAttributes.class, Pool.class)
+                .withBean(Closing.class, Closing::new, bean -> bean.setDestroyMethodName(""))
+                .run(context -> assertThat(context).hasNotFailed());
+    }
+
+    @Test
     void refusesAttributes() {
         assertRefused(Misspelled.class, "no parameter #di");
         assertRefused(Bare.class, "#{...}");
@@ -119,7 +207,6 @@ class InvalidAnnotationTest {
         assertRefused(Vague.class, "soon");
         assertRefused(Mixed.class, "not both");
         assertRefused(Ephemeral.class, "needs permits");
-        assertRefused(WithoutFuture.class, "CompletableFuture");
     }
 
     private static void assertRefused(Class<?> bean, String reason) {
@@ -127,8 +214,16 @@ class InvalidAnnotationTest {
     }
 
     private static void assertRefused(Class<?> bean, String method, String reason) {
-        new ApplicationContextRunner().withUserConfiguration(bean, TenureAutoConfiguration.class).withPropertyValues("tenure.enabled=false")
-                .run(context -> assertThat(context).getFailure().rootCause().isInstanceOf(InvalidArgumentException.class)
-                        .hasMessageContainingAll(bean.getName() + "." + method, reason));
+        assertRefused(application().withUserConfiguration(bean), bean.getName() + "." + method, reason);
+    }
+
+    private static void assertRefused(ApplicationContextRunner application, String method, String reason) {
+        application.run(context -> assertThat(NestedExceptionUtils.getMostSpecificCause(context.getStartupFailure()))
+                .isInstanceOf(InvalidArgumentException.class).hasMessageContainingAll(method, reason));
+    }
+
+    private static ApplicationContextRunner application() {
+        return new ApplicationContextRunner().withUserConfiguration(TenureAutoConfiguration.class)
+                .withPropertyValues("tenure.enabled=false");
     }
 }

@@ -223,7 +223,7 @@ class OpenInViewTest {
             return Executors.callable(work);
         }
 
-        @TenureLock(value = "lines/#{#name}", untilComplete = true)
+        @TenureLock("lines/#{#name}")
         CompletableFuture<Void> inBackground(String name, Runnable work) {
             return CompletableFuture.runAsync(work, NEW_THREAD);
         }

@@ -1,20 +1,18 @@
 package io.tenure.spring;
 
-import static java.sql.Connection.TRANSACTION_READ_COMMITTED;
 import static java.sql.Connection.TRANSACTION_REPEATABLE_READ;
 import static java.sql.Connection.TRANSACTION_SERIALIZABLE;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import ch.qos.logback.classic.Logger;
-import ch.qos.logback.classic.spi.ILoggingEvent;
-import ch.qos.logback.core.read.ListAppender;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
 import jakarta.persistence.Entity;
 import jakarta.persistence.EntityManagerFactory;
 import jakarta.persistence.Id;
 import jakarta.persistence.ManyToOne;
+import java.sql.Connection;
+import java.sql.SQLException;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.LongConsumer;
@@ -30,12 +28,12 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
-import org.slf4j.LoggerFactory;
 import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.builder.SpringApplicationBuilder;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DelegatingDataSource;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabase;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabaseBuilder;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabaseType;
@@ -71,8 +69,6 @@ class StaleReadsTest {
 
     private final JdbcTemplate sql = new JdbcTemplate(DATABASE);
     private final Locks locks = CONTEXT.getBean(Locks.class);
-    private final Logger logger = (Logger) LoggerFactory.getLogger("io.tenure.spring");
-    private final ListAppender<ILoggingEvent> log = new ListAppender<>();
 
     @Entity(name = "Wallet")
     @Cache(usage = CacheConcurrencyStrategy.NONSTRICT_READ_WRITE)
@@ -87,14 +83,6 @@ class StaleReadsTest {
         void run(long id, Runnable work) {
             work.run();
         }
-
-        @TenureLock("jpa")
-        void withJpa(Runnable work) {
-            work.run();
-        }
-
-        @TenureLock("jdbc")
-        void withJdbc() {}
     }
 
     private static EntityManagerFactory factory() {
@@ -110,8 +98,6 @@ class StaleReadsTest {
 
     @BeforeEach
     void startRequest() {
-        log.start();
-        logger.addAppender(log);
         sql.execute("delete from wallet; insert into wallet (id, balance) select x, 0 from system_range(1, " + UNLOADED_ID + ")");
         FACTORY.getCache().evictAll();
         TransactionSynchronizationManager.bindResource(FACTORY, new EntityManagerHolder(session));
@@ -120,7 +106,6 @@ class StaleReadsTest {
 
     @AfterEach
     void endRequest() {
-        logger.detachAppender(log);
         TransactionSynchronizationManager.unbindResource(FACTORY);
     }
 
@@ -155,10 +140,10 @@ class StaleReadsTest {
         CONTEXT.getBean(Tenure.class).put("any", "value");
     }
 
-    private void reloadFromOldSnapshot(long id) {
+    private void assertRefusedAfterAnOldRead(long id) {
         loadMany();
         depositInOtherThread(id);
-        locks.run(id, () -> {});
+        assertThatThrownBy(() -> locks.run(id, () -> {})).hasMessageContainingAll("Locks.run", "REPEATABLE READ", "enable auto-commit");
     }
 
     private void assertSecondDepositCounts(long id) {
@@ -166,44 +151,41 @@ class StaleReadsTest {
         assertThat(sql.queryForObject("select balance from wallet where id = ?", Integer.class, id)).isEqualTo(2);
     }
 
-    @ParameterizedTest
-    @ValueSource(ints = {TRANSACTION_READ_COMMITTED, TRANSACTION_REPEATABLE_READ, TRANSACTION_SERIALIZABLE})
-    void aSecondTransactionLosesNoUpdate(int level) {
-        setDefaultIsolation(level);
-        commit(() -> reloadFromOldSnapshot(1));
-        assertSecondDepositCounts(1);
-    }
-
     @Test
-    void reloadsALaterReadFromTheSnapshot() {
-        setDefaultIsolation(TRANSACTION_REPEATABLE_READ);
+    void aSecondTransactionLosesNoUpdate() {
         commit(() -> {
-            reloadFromOldSnapshot(UNLOADED_ID);
-            assertThat(session.find(Wallet.class, UNLOADED_ID).balance).isZero();
-        });
-        assertSecondDepositCounts(UNLOADED_ID);
-    }
-
-    @Test
-    void reloadsASessionThatWasSmallInBetween() {
-        setDefaultIsolation(TRANSACTION_REPEATABLE_READ);
-        locks.run(1, session::clear);
-        commit(() -> {
-            session.createQuery("from Wallet where id = 1", Wallet.class).getResultList();
             depositInOtherThread(1);
-            locks.run(1, this::loadMany);
+            locks.run(1, () -> {});
         });
         assertSecondDepositCounts(1);
     }
 
+    @ParameterizedTest
+    @ValueSource(ints = {TRANSACTION_REPEATABLE_READ, TRANSACTION_SERIALIZABLE})
+    void refusesASnapshotAndReloadsAfterIt(int level) {
+        setDefaultIsolation(level);
+        commit(() -> assertRefusedAfterAnOldRead(1));
+        locks.run(1, () -> commit(() -> locks.run(1, () -> assertThat(session.find(Wallet.class, 1L).balance).isEqualTo(1))));
+    }
+
     @Test
-    void reloadsAndWarnsWithoutAutoCommit() {
+    void refusesASnapshotOutsideTransactions() {
         setDefaultIsolation(TRANSACTION_REPEATABLE_READ);
         session.doWork(connection -> connection.setAutoCommit(false));
-        reloadFromOldSnapshot(1);
-        commit(() -> {});
-        assertSecondDepositCounts(1);
-        assertThat(log.list.toString()).contains("enable auto-commit");
+        assertRefusedAfterAnOldRead(1);
+    }
+
+    @Test
+    void refusesTheDefaultIsolationWithoutJpa() {
+        var source = new DelegatingDataSource(DATABASE) {
+            @Override
+            public Connection getConnection() throws SQLException {
+                Connection connection = super.getConnection();
+                connection.setTransactionIsolation(TRANSACTION_REPEATABLE_READ);
+                return connection;
+            }
+        };
+        new TransactionTemplate(new DataSourceTransactionManager(source)).executeWithoutResult(status -> assertRefusedAfterAnOldRead(1));
     }
 
     @Test
@@ -267,27 +249,6 @@ class StaleReadsTest {
     @Test
     void loopsWithRepeatableReadReadFewRows() {
         setDefaultIsolation(TRANSACTION_REPEATABLE_READ);
-        commit(() -> assertLinear(id -> locks.run(id, () -> {})));
         assertLinear(id -> locks.run(id, () -> commit(() -> session.find(Wallet.class, id).balance++)));
-    }
-
-    @Test
-    void warnsOnceIfASnapshotMayPrecedeTheLock() {
-        session.clear();
-        commit(() -> locks.withJpa(() -> {}));
-        setDefaultIsolation(TRANSACTION_REPEATABLE_READ);
-        locks.withJpa(() -> commit(() -> locks.withJpa(() -> {})));
-        assertThat(log.list.toString()).doesNotContain("withJpa");
-        commit(() -> locks.withJpa(() -> {}));
-        commit(() -> locks.withJpa(() -> {}));
-        assertThat(log.list.toString()).containsOnlyOnce("withJpa").contains("annotate the method that starts the transaction");
-    }
-
-    @Test
-    void warnsWithoutJpa() {
-        var transaction = new TransactionTemplate(new DataSourceTransactionManager(DATABASE));
-        transaction.setIsolationLevel(TransactionDefinition.ISOLATION_REPEATABLE_READ);
-        transaction.executeWithoutResult(status -> locks.withJdbc());
-        assertThat(log.list.toString()).contains("withJdbc");
     }
 }

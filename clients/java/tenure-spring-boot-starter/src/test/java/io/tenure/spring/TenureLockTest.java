@@ -12,11 +12,13 @@ import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.testing.TenureServer;
 import java.io.IOException;
+import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Future;
 import org.assertj.core.api.ThrowingConsumer;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
@@ -59,7 +61,19 @@ class TenureLockTest {
             work.run();
         }
 
-        @TenureLock(value = "sleeper", interruptOnLoss = true)
+        @TenureLock(value = "orders/#{#id}", interrupt = false)
+        <T> T withoutInterrupt(int id, Callable<T> work) throws Exception {
+            return work.call();
+        }
+
+        @Async
+        @TenureLock("async")
+        Future<String> after(CompletableFuture<String> work, Runnable first) {
+            first.run();
+            return work;
+        }
+
+        @TenureLock("sleeper")
         void sleep(Runnable first) throws InterruptedException {
             first.run();
             new CountDownLatch(1).await();
@@ -142,11 +156,13 @@ class TenureLockTest {
     }
 
     @Test
-    void aLossIsThrownButHidesNoOtherException() {
+    void withoutInterruptsALossIsThrownButHidesNoOtherException() {
         run(orders -> {
-            assertThatThrownBy(() -> orders.with(2, () -> SERVER.run("lock", "break", "orders/2"))).isInstanceOf(LockLostException.class);
-            assertThatThrownBy(() -> orders.with(2, () -> {
+            assertThatThrownBy(() -> orders.withoutInterrupt(2, () -> SERVER.run("lock", "break", "orders/2")))
+                    .isInstanceOf(LockLostException.class);
+            assertThatThrownBy(() -> orders.withoutInterrupt(2, () -> {
                 SERVER.run("lock", "break", "orders/2");
+                eventually().until(() -> !CurrentLock.get().isHeld());
                 throw new IOException();
             })).isInstanceOf(IOException.class).satisfies(e -> assertThat(e.getSuppressed()[0]).isInstanceOf(LockLostException.class));
             orders.hurry(2);
@@ -174,6 +190,29 @@ class TenureLockTest {
             held.close();
             assertThat(thread.get()).isNotSameAs(Thread.currentThread());
         });
+    }
+
+    @Test
+    void holdsForTheUnfinishedFutureOfAnAsyncMethod() {
+        run(orders -> {
+            CompletableFuture<String> work = new CompletableFuture<>();
+            CompletableFuture<HeldLock> handle = new CompletableFuture<>();
+            Future<String> result = orders.after(work, () -> handle.complete(CurrentLock.get()));
+            eventually().until(() -> !handle.get().isHeld());
+            assertThat(other.lock("async").tryAcquire(Duration.ofMillis(200))).isNull();
+            work.complete("done");
+            assertThat(result.get()).isEqualTo("done");
+            assertThat(other.list("async/")).isEmpty();
+        });
+    }
+
+    @Test
+    void anExceptionAfterTheInterruptBecomesALoss() {
+        run(orders -> assertThatThrownBy(() -> orders.with(4, () -> {
+            Applications.lose(SERVER, CurrentLock.get());
+            assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
+            throw new IOException();
+        })).isInstanceOf(LockLostException.class).satisfies(e -> assertThat(e.getSuppressed()[0]).isInstanceOf(IOException.class)));
     }
 
     @Test

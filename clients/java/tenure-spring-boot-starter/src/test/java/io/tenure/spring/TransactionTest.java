@@ -20,7 +20,9 @@ import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabase;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabaseBuilder;
 import org.springframework.jdbc.datasource.embedded.EmbeddedDatabaseType;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
+import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -55,6 +57,15 @@ class TransactionTest {
 
         @TenureLock({"accounts/#{#from}", "accounts/#{#to}"})
         public void transfer(int from, int to) {}
+
+        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        @TenureLock("counter")
+        public void changeSeparately(Runnable work) {
+            work.run();
+        }
+
+        @TenureLock(value = "exports", permits = 2)
+        public void export() {}
 
         @TenureLock("counter")
         public void locked(Runnable work) {
@@ -161,6 +172,38 @@ class TransactionTest {
                 status -> assertThatThrownBy(() -> counter.locked(this::incrementAndLose)).isInstanceOf(LockLostException.class)))
                 .isInstanceOf(LockLostException.class));
         assertThat(count()).isZero();
+    }
+
+    @Test
+    void aSnapshotRefusesANewLockBeforeItWaits() {
+        try (Tenure other = Applications.client(SERVER)) {
+            HeldLock rival = other.lock("counter").tryAcquire();
+            run((counter, outer) -> {
+                outer.setIsolationLevel(TransactionDefinition.ISOLATION_REPEATABLE_READ);
+                assertThatThrownBy(() -> outer.executeWithoutResult(status -> counter.change(this::increment)))
+                        .hasMessageContainingAll("Counter.change", "the method that starts the transaction");
+            });
+            rival.close();
+        }
+    }
+
+    @Test
+    void aSnapshotAllowsAReentryASemaphoreAndASeparateTransaction() {
+        run((counter, outer) -> {
+            outer.setIsolationLevel(TransactionDefinition.ISOLATION_SERIALIZABLE);
+            counter.locked(() -> outer.executeWithoutResult(status -> {
+                counter.read();
+                counter.change(this::increment);
+            }));
+            outer.executeWithoutResult(status -> {
+                counter.export();
+                counter.changeSeparately(() -> counter.change(this::increment));
+                counter.changeSeparately(this::increment);
+                assertThatThrownBy(() -> counter.change(this::increment)).hasMessageContaining("SERIALIZABLE");
+            });
+            counter.locked(() -> outer.executeWithoutResult(status -> counter.change(this::increment)));
+        });
+        assertThat(count()).isEqualTo(4);
     }
 
     @Test

@@ -10,14 +10,30 @@ public final class AnnotatedWork {
 
     /** Interrupts the calling thread once if the lock is at risk or lost. Closing the result on that thread clears the interrupt. */
     public static Subscription interruptAtRisk(HeldLock held) {
-        Interrupter interrupter = new Interrupter();
-        Subscription risk = held.onAtRisk(interrupter::fire);
-        Subscription loss = held.onLost(unused -> interrupter.fire());
+        return new Interrupter().fireAtRisk(held);
+    }
+
+    /** Makes a shutdown wait for the unlock, which can follow a commit. Returns the unlock, or runs it and throws. */
+    public static Subscription coverUntil(HeldLock held, Subscription unlock) {
+        Subscription cover;
+        try {
+            cover = held.coverWork(() -> {});
+        } catch (RuntimeException e) {
+            unlock.close();
+            throw e;
+        }
         return () -> {
-            interrupter.stop();
-            risk.close();
-            loss.close();
+            try {
+                unlock.close();
+            } finally {
+                cover.close();
+            }
         };
+    }
+
+    /** Returns whether the calling thread holds all of the lock's names, through any views. */
+    public static boolean holdsAllNames(ThreadLock lock) {
+        return lock instanceof JavaLock && ((JavaLock) lock).holdsAllNames();
     }
 
     /** Returns whether the calling thread holds one of the lock's names, through any view. */

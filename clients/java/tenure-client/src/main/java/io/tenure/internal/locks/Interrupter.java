@@ -1,5 +1,7 @@
 package io.tenure.internal.locks;
 
+import io.tenure.HeldLock;
+import io.tenure.Subscription;
 import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.locks.Lock;
@@ -16,7 +18,7 @@ final class Interrupter {
     /** The interrupters of the thread that have fired, and are not stopped. They share its flag, so only the last one may clear it. */
     private final Set<Interrupter> pending = PENDING.get();
     private boolean isArmed = true;
-    private boolean hasFired;
+    private volatile boolean hasFired;
     /** False if the program had interrupted the thread already. That interrupt must stay. */
     private boolean ownsFlag;
 
@@ -30,6 +32,21 @@ final class Interrupter {
         } finally {
             mutex.unlock();
         }
+    }
+
+    /** Fires if the lock is at risk or lost. Closing the result stops this interrupter. */
+    Subscription fireAtRisk(HeldLock held) {
+        Subscription risk = held.onAtRisk(this::fire);
+        Subscription loss = held.onLost(unused -> fire());
+        return () -> {
+            stop();
+            risk.close();
+            loss.close();
+        };
+    }
+
+    boolean hasFired() {
+        return hasFired;
     }
 
     void fire() {

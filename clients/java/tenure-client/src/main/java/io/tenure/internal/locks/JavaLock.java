@@ -83,20 +83,29 @@ final class JavaLock implements ThreadLock {
         return owners.find(spec, owned -> !owned.isOverdueBy(0));
     }
 
+    boolean holdsAllNames() {
+        return missingNames(heldParts()).isEmpty();
+    }
+
+    private List<ByteString> missingNames(List<OwnedLock> parts) {
+        List<ByteString> missing = new ArrayList<>(spec.names);
+        parts.forEach(part -> missing.removeAll(part.spec.names));
+        return missing;
+    }
+
     /** Upgrades the held parts, and acquires the other names. The result is empty if there are none. */
     private CompletableFuture<Optional<LockHandle>> acquireRest(List<OwnedLock> parts, long timeout) {
         if (parts.isEmpty()) {
             return submit(spec, timeout, cancelled -> LockCall.run(sessions, spec, timeout, cancelled));
         }
         parts.forEach(this::checkReentry);
-        List<ByteString> missing = new ArrayList<>(spec.names);
         for (OwnedLock part : parts) {
-            missing.removeAll(part.spec.names);
             for (ByteString name : part.namesToUpgrade(spec)) {
                 Blocking.join(loop.submit(() -> Upgrade.run(part.lock.acquisition.claim(), name)));
                 part.upgradedNames.add(name);
             }
         }
+        List<ByteString> missing = missingNames(parts);
         if (missing.isEmpty()) {
             return completedFuture(Optional.empty());
         }

@@ -1,13 +1,11 @@
 package io.tenure.spring.internal.jpa;
 
 import io.tenure.HeldLock;
+import io.tenure.TenureException;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.atomic.AtomicBoolean;
-import org.apache.commons.logging.Log;
-import org.apache.commons.logging.LogFactory;
 import org.hibernate.CacheMode;
 import org.hibernate.Hibernate;
 import org.hibernate.Session;
@@ -28,23 +26,21 @@ import org.springframework.util.ClassUtils;
  * <i>copy</i> of each entity, and {@link EntityMerge} applies the differences in place. Nothing is written to the database.
  */
 public final class LoadedEntities {
-    private static final Log LOG = LogFactory.getLog(LoadedEntities.class);
     private static final boolean IS_SUPPORTED = ClassUtils.hasMethod(SessionImplementor.class, "getTenantIdentifierValue");
-    private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
     private LoadedEntities() {}
 
     /** Throws an {@link OptimisticLockingFailureException} if a pending change would overwrite someone else's change. */
-    public static void reload(HeldLock held) {
+    public static void reload(HeldLock held, String caller) {
         for (SessionImplementor session : Sessions.ofThread()) {
             if (session.getPersistenceContextInternal().getNumberOfManagedEntities() == 0 || !canReload(session)) {
                 continue;
             }
-            if (IS_SUPPORTED) {
-                Reloads.runIfNeeded(session, held, () -> reloadAll(session));
-            } else if (!HAS_WARNED.getAndSet(true)) {
-                LOG.warn("@TenureLock cannot reload entities from before the lock, so updates can be lost; use Hibernate 6.4 or later");
+            if (!IS_SUPPORTED) {
+                throw new TenureException(caller + " cannot reload the entities from before the lock; "
+                        + "use Hibernate 6.4 or later, or set reloadEntities = false if the lock protects no entities");
             }
+            Reloads.runIfNeeded(session, held, () -> reloadAll(session));
         }
     }
 

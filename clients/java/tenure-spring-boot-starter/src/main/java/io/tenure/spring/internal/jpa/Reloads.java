@@ -30,12 +30,9 @@ final class Reloads {
     private static final int WARNING_ROW_COUNT = 10_000;
     private static final int WARNING_RELOAD_COUNT = 10;
     private static final AtomicBoolean HAS_WARNED_OF_COST = new AtomicBoolean();
-    private static final AtomicBoolean HAS_WARNED_OF_AUTO_COMMIT = new AtomicBoolean();
     private static final Map<SessionImplementor, Reloads> BY_SESSION = Collections.synchronizedMap(new WeakHashMap<>());
 
     private LockHistory history = new LockHistory();
-    /** The recorded reload read the snapshot of the open transaction. Until that ends, another reload would read the same rows. */
-    private boolean hasReadSnapshot;
     private long reloadCount;
     private long totalRowCount;
 
@@ -48,14 +45,8 @@ final class Reloads {
     }
 
     static void runIfNeeded(SessionImplementor session, HeldLock held, Runnable reload) {
-        // Hibernate does not report the end of such a snapshot, so a reload from it is never recorded.
-        boolean hasImplicitSnapshot = !session.isTransactionInProgress() && Sessions.keepsSnapshot(session);
-        if (hasImplicitSnapshot && !HAS_WARNED_OF_AUTO_COMMIT.getAndSet(true)) {
-            LOG.warn("@TenureLock can miss the changes of the previous holder of " + held.name() + ", because the EntityManager's "
-                    + "connection keeps a snapshot outside transactions; enable auto-commit, disable open-in-view, or use READ COMMITTED");
-        }
         int rowCount = estimateRowCount(session.getPersistenceContextInternal());
-        if (rowCount <= SMALL_ROW_COUNT || hasImplicitSnapshot) {
+        if (rowCount <= SMALL_ROW_COUNT) {
             reload.run();
             return;
         }
@@ -63,7 +54,6 @@ final class Reloads {
         // If a listener discards this history during the reload, the reload must not count.
         LockHistory history = reloads.history;
         if (!history.confirmNoOtherHolder(held)) {
-            reloads.hasReadSnapshot = Sessions.keepsSnapshot(session);
             reload.run();
             history.recordRead(held);
             reloads.countReload(held, rowCount);
@@ -72,7 +62,6 @@ final class Reloads {
 
     private void forgetReload() {
         history = new LockHistory();
-        hasReadSnapshot = false;
     }
 
     private void countReload(HeldLock held, int rowCount) {
@@ -106,10 +95,10 @@ final class Reloads {
     private final class StaleRowListener implements SessionEventListener {
         private static final long serialVersionUID = 1;
 
-        /** A snapshot can be older than the lock of the reload. A rollback undoes writes that the session may have read. */
+        /** A rollback undoes writes that the session may have read. */
         @Override
         public void transactionCompletion(boolean isCommitted) {
-            if (hasReadSnapshot || !isCommitted) {
+            if (!isCommitted) {
                 forgetReload();
             }
         }

@@ -35,15 +35,6 @@ final class Sessions {
         return sessions;
     }
 
-    /** Returns true if the session's connection is in a transaction that may not see later commits. */
-    static boolean keepsSnapshot(SessionImplementor session) {
-        if (!session.isTransactionInProgress() && !session.getJdbcCoordinator().getLogicalConnection().isPhysicallyConnected()) {
-            return false;
-        }
-        return session.doReturningWork(connection -> (session.isTransactionInProgress() || !connection.getAutoCommit())
-                && connection.getTransactionIsolation() > Connection.TRANSACTION_READ_COMMITTED);
-    }
-
     /** Uses the session's connection, which sees its uncommitted writes. Waiting for a second connection could exhaust the pool. */
     static <T> T withTemporary(SessionImplementor session, Function<SessionImplementor, T> work) {
         return session.doReturningWork(connection -> {

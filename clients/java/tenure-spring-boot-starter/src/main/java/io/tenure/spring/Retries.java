@@ -1,0 +1,43 @@
+package io.tenure.spring;
+
+import java.lang.reflect.Method;
+import java.util.function.BiPredicate;
+import java.util.stream.Stream;
+import org.aopalliance.aop.Advice;
+import org.springframework.aop.Pointcut;
+import org.springframework.aop.support.AopUtils;
+import org.springframework.aop.support.ComposablePointcut;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
+import org.springframework.aop.support.StaticMethodMatcher;
+import org.springframework.core.Ordered;
+import org.springframework.core.annotation.MergedAnnotations;
+import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
+
+/** Moves the lock of a method with Spring Retry's {@code @Retryable} inside the retry. That of Spring Framework 7 is outermost anyway. */
+final class Retries {
+    /** This is also Spring Retry's order, and the last before transactions. Its advisor is an introduction, which wins the tie. */
+    static final int ORDER = Ordered.LOWEST_PRECEDENCE - 1;
+
+    private Retries() {}
+
+    static boolean isRetried(Method method, Class<?> beanClass) {
+        return Stream.of(AopUtils.getMostSpecificMethod(method, beanClass), beanClass).anyMatch(element ->
+                MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).isPresent("org.springframework.retry.annotation.Retryable"));
+    }
+
+    /** Returns the locked methods that pass the filter. */
+    static Pointcut filter(Pointcut locked, BiPredicate<Method, Class<?>> filter) {
+        return new ComposablePointcut(locked).intersection(new StaticMethodMatcher() {
+            @Override
+            public boolean matches(Method method, Class<?> beanClass) {
+                return filter.test(method, beanClass);
+            }
+        });
+    }
+
+    static DefaultPointcutAdvisor advisor(Advice advice, Pointcut pointcut, int order) {
+        DefaultPointcutAdvisor advisor = new DefaultPointcutAdvisor(pointcut, advice);
+        advisor.setOrder(order);
+        return advisor;
+    }
+}
