@@ -85,7 +85,7 @@ public final class ReturnedWork {
     public static @Nullable Object cover(@Nullable Object result, Method method, HeldLock held, String caller) {
         if (result instanceof CompletionStage) {
             CompletableFuture<Object> released = holdUntilComplete((CompletionStage<?>) result, held);
-            return released != null && canReturnFuture(method) ? released : result;
+            return canReturnFuture(method) ? released : result;
         } else if (result != null && IS_ENTITY.get(result.getClass())) {
             cover(Getters.call(result, "getBody"), method, held, caller);
         } else if (result != null && IS_WORK.get(result.getClass()) && !isFinished(result)) {
@@ -104,14 +104,8 @@ public final class ReturnedWork {
         return work instanceof Future ? ((Future<?>) work).isDone() : Boolean.TRUE.equals(Getters.call(work, "hasResult"));
     }
 
-    /** Returns a future that completes after the release and reports a loss, or null if the stage is complete. */
-    private static @Nullable CompletableFuture<Object> holdUntilComplete(CompletionStage<?> stage, HeldLock original) {
-        // A minimal stage does not support `isDone`.
-        CompletableFuture<Object> probe = new CompletableFuture<>();
-        stage.whenComplete((value, error) -> probe.complete(value));
-        if (probe.isDone()) {
-            return null;
-        }
+    /** Returns a future that completes after the release and reports a loss. */
+    private static CompletableFuture<Object> holdUntilComplete(CompletionStage<?> stage, HeldLock original) {
         HeldLock held = AnnotatedWork.handOver(original);
         held.coverWork(() -> {});
         // Cancelling this future does not stop the work, so it must not release the lock.
