@@ -6,6 +6,7 @@ import org.springframework.aop.Pointcut;
 import org.springframework.aop.config.AopConfigUtils;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.config.BeanDefinition;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.context.annotation.Bean;
@@ -23,8 +24,8 @@ import org.springframework.core.type.AnnotationMetadata;
 final class LockAdviceConfiguration {
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static LockedMethods tenureLockedMethods(Environment environment) {
-        return new LockedMethods(environment);
+    static LockedMethods tenureLockedMethods(ConfigurableListableBeanFactory beans, Environment environment) {
+        return new LockedMethods(beans, environment);
     }
 
     @Bean

@@ -10,7 +10,7 @@ import org.jspecify.annotations.Nullable;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.StaticMethodMatcherPointcut;
 import org.springframework.beans.BeanUtils;
-import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotationUtils;
@@ -18,21 +18,28 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.StringUtils;
 
 /** Finds the methods with {@link TenureLock}. It checks all those of a bean when Spring creates it, so mistakes stop the start. */
-final class LockedMethods extends StaticMethodMatcherPointcut implements EarlyPostProcessor, MergedBeanDefinitionPostProcessor {
+final class LockedMethods extends StaticMethodMatcherPointcut implements EarlyPostProcessor {
+    private final ConfigurableListableBeanFactory beans;
     private final Environment environment;
     private final Map<Class<?>, Map<Method, LockedMethod>> classes = new ConcurrentHashMap<>();
 
-    LockedMethods(Environment environment) {
+    LockedMethods(ConfigurableListableBeanFactory beans, Environment environment) {
+        this.beans = beans;
         this.environment = environment;
         setClassFilter(type -> AnnotationUtils.isCandidateClass(type, TenureLock.class) && !methodsOf(type).isEmpty());
     }
 
     /** Spring asks the pointcut only after the initialization methods have run. */
     @Override
-    public void postProcessMergedBeanDefinition(RootBeanDefinition definition, Class<?> beanClass, String name) {
-        if (!getClassFilter().matches(beanClass)) {
-            return;
+    public Object postProcessBeforeInitialization(Object bean, String name) {
+        if (getClassFilter().matches(bean.getClass()) && beans.containsBeanDefinition(name)
+                && beans.getMergedBeanDefinition(name) instanceof RootBeanDefinition definition) {
+            checkLifecycleMethods(definition, bean.getClass());
         }
+        return bean;
+    }
+
+    private void checkLifecycleMethods(RootBeanDefinition definition, Class<?> beanClass) {
         refuseLocked(beanClass, definition.getInitMethodNames(), "");
         if (!definition.isPrototype()) {
             RootBeanDefinition resolved = definition.cloneBeanDefinition();

@@ -218,8 +218,10 @@ class InvalidAnnotationTest {
     }
 
     private static void assertRefused(ApplicationContextRunner application, String method, String reason) {
-        application.run(context -> assertThat(NestedExceptionUtils.getMostSpecificCause(context.getStartupFailure()))
-                .isInstanceOf(InvalidArgumentException.class).hasMessageContainingAll(method, reason));
+        application.run(context -> {
+            assertThat(context).getFailure().hasMessageContainingAll(method, reason);
+            assertThat(NestedExceptionUtils.getMostSpecificCause(context.getStartupFailure())).isInstanceOf(InvalidArgumentException.class);
+        });
     }
 
     private static ApplicationContextRunner application() {
