@@ -55,7 +55,7 @@ enum Library implements Column {
         }, client::close);
     }
 
-    static RedissonClient redissonClient(String address) {
+    private static RedissonClient redissonClient(String address) {
         Config config = new Config();
         config.useSingleServer().setAddress("redis://" + address);
         return Redisson.create(config);
