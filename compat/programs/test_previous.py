@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 import breaks
+from cluster import Cluster, members
 from comparer import differences
 from ports import free_port
 from processes import Processes, run
@@ -57,6 +58,14 @@ def unexplained(found: list[tuple[Step, str]], accepted: list[str]) -> list[str]
 def test_only_additions_and_listed_breaks(processes: Processes, case: Case, old: Path, new: Path) -> None:
     if problems := unexplained(list(compare(processes, case, old, new)), breaks.accepted(case.name)):
         pytest.fail("\n".join(problems), pytrace=False)
+
+
+def test_an_old_member_gets_changes_of_roles_without_a_write_id(processes: Processes, old: Path, new: Path) -> None:
+    server = processes.directory / "etcd"
+    server.symlink_to(old.resolve())
+    endpoints = f"--endpoints={Cluster(processes, server, members(1)).start().endpoints}"
+    run(new, endpoints, "role", "add", "shop")
+    assert run(new, endpoints, "role", "ls", "-o", "name").split() == ["shop"]
 
 
 def test_each_break_names_a_check() -> None:
