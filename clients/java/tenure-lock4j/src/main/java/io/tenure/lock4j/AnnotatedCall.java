@@ -14,6 +14,7 @@ import io.tenure.ThreadLock;
 import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.locks.LockedWork;
 import io.tenure.internal.spring.EarlierReads;
+import io.tenure.internal.spring.MethodResult;
 import io.tenure.internal.spring.ReturnedWork;
 import java.lang.reflect.AccessibleObject;
 import java.lang.reflect.Method;
@@ -115,11 +116,20 @@ final class AnnotatedCall implements MethodInvocation, AutoCloseable {
         }
         LockedWork work = new LockedWork(lock);
         Subscription unlock = AnnotatedWork.coverUntil(lock, release);
+        Subscription unlockNow = HAS_TRANSACTIONS ? CallerTransaction.defer(unlock, work, staleNames) : unlock;
+        MethodResult result = new MethodResult();
         // The second handle limits a shutdown's interrupt to the method, and reports a loss even if the release comes later.
-        try (Subscription unused = HAS_TRANSACTIONS ? CallerTransaction.defer(unlock, work, staleNames) : unlock;
-                HeldLock handle = lock.reenter()) {
+        try (Subscription unused = unlockNow; HeldLock handle = lock.reenter()) {
             handle.coverWork();
-            return work.run(true, () -> ReturnedWork.cover(invocation.proceed(), getMethod(), lock, toString()));
+            if (!unlockNow.equals(unlock)) {
+                ReturnedWork.checkIsFinished(lock, toString());
+            }
+            return work.run(true, () -> result.record(ReturnedWork.cover(invocation.proceed(), getMethod(), lock, toString())));
+        } catch (LockLostException e) {
+            if (HAS_TRANSACTIONS && Retries.wouldRepeatCommit(getMethod(), requireNonNull(getThis()).getClass())) {
+                return result.despite(e);
+            }
+            throw e;
         }
     }
 

@@ -36,6 +36,10 @@ final class CallerTransaction {
 
     /** Returns true if the thread's reads may not see later commits. */
     static boolean keepsSnapshot() {
+        if (TransactionSynchronizationManager.isActualTransactionActive() && !TransactionSynchronizationManager.isSynchronizationActive()) {
+            // The transaction has completed, and Spring is calling its listeners.
+            return false;
+        }
         Integer declared = TransactionSynchronizationManager.getCurrentTransactionIsolationLevel();
         if (declared != null && TransactionSynchronizationManager.isActualTransactionActive()) {
             return declared > TransactionDefinition.ISOLATION_READ_COMMITTED;

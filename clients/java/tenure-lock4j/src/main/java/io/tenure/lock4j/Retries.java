@@ -25,8 +25,19 @@ final class Retries {
     private Retries() {}
 
     static boolean isRetried(Method method, Class<?> beanClass) {
-        return Stream.of(AopUtils.getMostSpecificMethod(method, beanClass), beanClass).anyMatch(element ->
-                MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).isPresent("org.springframework.retry.annotation.Retryable"));
+        return has(method, beanClass, "org.springframework.retry.annotation.Retryable")
+                || has(method, beanClass, "io.github.resilience4j.retry.annotation.Retry");
+    }
+
+    /** Returns true if an exception after the method's commit would repeat its transaction. It needs spring-tx. */
+    static boolean wouldRepeatCommit(Method method, Class<?> beanClass) {
+        return (isRetried(method, beanClass) || has(method, beanClass, "org.springframework.resilience.annotation.Retryable"))
+                && CallerTransaction.declaredBy(method, beanClass) != null;
+    }
+
+    private static boolean has(Method method, Class<?> beanClass, String annotation) {
+        return Stream.of(AopUtils.getMostSpecificMethod(method, beanClass), beanClass)
+                .anyMatch(element -> MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY).isPresent(annotation));
     }
 
     /** Returns the locked methods that pass the filter. */

@@ -2,9 +2,11 @@ package io.tenure.spring;
 
 import static java.util.Objects.requireNonNull;
 
+import io.tenure.LockLostException;
 import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.internal.runtime.Arguments;
+import io.tenure.internal.spring.MethodResult;
 import java.time.Duration;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
@@ -53,7 +55,15 @@ final class LockAdvice implements MethodInterceptor, SmartInitializingSingleton 
         LockedMethod method = requireNonNull(methods.find(call.getMethod(), requireNonNull(call.getThis()).getClass()));
         Duration wait = method.waitFor(properties.obtain().lock().waitFor());
         LockedCall locked = new LockedCall(method, client(), method.names(call, beans), wait);
-        return locked.acquireAndRun(true, () -> new DeferredWork(locked).cover(call.proceed()));
+        MethodResult result = new MethodResult();
+        try {
+            return locked.acquireAndRun(true, () -> result.record(new DeferredWork(locked).cover(call.proceed())));
+        } catch (LockLostException e) {
+            if (LockedCall.HAS_TRANSACTIONS && Retries.wouldRepeatCommit(method.method, method.beanClass)) {
+                return result.despite(e);
+            }
+            throw e;
+        }
     }
 
     private Tenure client() {

@@ -10,6 +10,7 @@ import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.locks.LockedWork;
 import io.tenure.internal.locks.LockedWork.Body;
 import io.tenure.internal.spring.EarlierReads;
+import io.tenure.internal.spring.ReturnedWork;
 import io.tenure.spring.internal.jpa.LoadedEntities;
 import java.time.Duration;
 import java.util.List;
@@ -80,6 +81,9 @@ final class LockedCall {
         // This handle limits interrupts to the work, and reports a loss even if the release comes later.
         try (release; HeldLock held = lock.held().reenter()) {
             held.coverWork();
+            if (!release.equals(unlock) && method.excludesOthers() && !method.isShared()) {
+                ReturnedWork.checkIsFinished(lock.held(), method.toString());
+            }
             if (HAS_HIBERNATE && method.reloadsEntities() && lock.holdCount() == 1 && !followsSnapshot) {
                 LoadedEntities.reload(held, method.toString());
             }

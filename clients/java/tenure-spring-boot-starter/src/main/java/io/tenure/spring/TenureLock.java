@@ -25,7 +25,8 @@ import java.util.Optional;
  * open, the lock is released after it completes. If that transaction uses REPEATABLE READ or SERIALIZABLE, only a re-entry is allowed.
  *
  * <p>If the lock is {@linkplain HeldLock#isAtRisk at risk} or lost, the method is interrupted. After that, or after any loss, a transaction
- * rolls back instead of committing, and the call throws a {@link LockLostException}. It also throws if the commit came first.
+ * rolls back instead of committing, and the call throws a {@link LockLostException}. It also throws if the commit came first,
+ * unless {@code @Retryable} would then repeat the transaction.
  *
  * <p>As with {@code @Transactional}, a call through {@code this} bypasses the annotation. The application does not start if the method is
  * private, static or final, is a lifecycle method such as {@code @PostConstruct}, or returns work whose end is unknown, such as a

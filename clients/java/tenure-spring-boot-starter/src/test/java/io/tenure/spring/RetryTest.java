@@ -19,6 +19,8 @@ import org.springframework.retry.annotation.Retryable;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
 import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.annotation.Transactional;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** With Spring's default orders, each attempt acquires the lock, and then begins its transaction. */
 class RetryTest {
@@ -48,6 +50,30 @@ class RetryTest {
                 Applications.lose(SERVER, CurrentLock.get());
             }
         }
+
+        @Retryable(backoff = @Backoff(1))
+        @TenureLock("payment")
+        @Transactional
+        public String pay(List<Long> commits) {
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void afterCommit() {
+                    commits.add(CurrentLock.get().token());
+                    Applications.lose(SERVER, CurrentLock.get());
+                }
+            });
+            return "paid";
+        }
+    }
+
+    @Test
+    void aLossAfterTheCommitDoesNotRepeatTheTransaction() {
+        var application = Applications.on(SERVER, Job.class, Enabled.class);
+        application.withBean(DataSourceTransactionManager.class, () -> new DataSourceTransactionManager(database)).run(context -> {
+            List<Long> commits = new ArrayList<>();
+            assertThat(context.getBean(Job.class).pay(commits)).isEqualTo("paid");
+            assertThat(commits).hasSize(1);
+        });
     }
 
     @Test

@@ -64,6 +64,11 @@ class TransactionTest {
             work.run();
         }
 
+        @TenureLock("counter")
+        public CompletableFuture<String> start(CompletableFuture<String> work) {
+            return work;
+        }
+
         @TenureLock(value = "exports", permits = 2)
         public void export() {}
 
@@ -172,6 +177,34 @@ class TransactionTest {
                 status -> assertThatThrownBy(() -> counter.locked(this::incrementAndLose)).isInstanceOf(LockLostException.class)))
                 .isInstanceOf(LockLostException.class));
         assertThat(count()).isZero();
+    }
+
+    @Test
+    void aTransactionDoesNotLetASecondCallRunBesideTheFutureOfTheFirst() {
+        run((counter, outer) -> outer.executeWithoutResult(status -> {
+            CompletableFuture<String> work = new CompletableFuture<>();
+            counter.start(work);
+            assertThatThrownBy(() -> counter.locked(this::increment)).isInstanceOf(LockTimeoutException.class);
+            work.complete("done");
+            counter.locked(this::increment);
+        }));
+        assertThat(count()).isEqualTo(1);
+    }
+
+    @Test
+    void aListenerAfterTheCommitOfASnapshotGetsItsLock() {
+        run((counter, outer) -> {
+            CompletableFuture<Boolean> hasRun = new CompletableFuture<>();
+            outer.setIsolationLevel(TransactionDefinition.ISOLATION_REPEATABLE_READ);
+            outer.executeWithoutResult(status -> TransactionSynchronizationManager.registerSynchronization(
+                    new TransactionSynchronization() {
+                        @Override
+                        public void afterCompletion(int completion) {
+                            counter.locked(() -> hasRun.complete(true));
+                        }
+                    }));
+            assertThat(hasRun).isCompleted();
+        });
     }
 
     @Test

@@ -1,6 +1,7 @@
 package io.tenure.internal.spring;
 
 import io.tenure.HeldLock;
+import io.tenure.LockTimeoutException;
 import io.tenure.TenureException;
 import io.tenure.internal.locks.AnnotatedWork;
 import java.lang.reflect.Method;
@@ -8,9 +9,11 @@ import java.lang.reflect.ParameterizedType;
 import java.lang.reflect.Type;
 import java.lang.reflect.WildcardType;
 import java.util.Arrays;
+import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import org.jspecify.annotations.Nullable;
 
@@ -31,6 +34,9 @@ public final class ReturnedWork {
             "java.util.concurrent.Flow$Publisher", "org.reactivestreams.Publisher",
             "org.springframework.web.context.request.async.DeferredResult",
             "org.springframework.web.servlet.mvc.method.annotation.ResponseBodyEmitter");
+
+    /** The latest future of each lock, until it completes. */
+    private static final Map<HeldLock, CompletionStage<?>> UNFINISHED = new ConcurrentHashMap<>();
 
     private ReturnedWork() {}
 
@@ -94,6 +100,15 @@ public final class ReturnedWork {
         return result;
     }
 
+    /** A transaction keeps a lock for its thread. So a second call would re-enter it, and run beside the future of the first. */
+    public static void checkIsFinished(HeldLock held, String caller) {
+        CompletionStage<?> earlier = UNFINISHED.get(held);
+        if (earlier != null && !earlier.toCompletableFuture().isDone()) {
+            throw new LockTimeoutException(caller + " cannot run, because the future of an earlier call in this transaction still has "
+                    + held + "; wait for that future first, or make the calls outside the transaction");
+        }
+    }
+
     /** The caller of a generic method may expect a subclass. */
     private static boolean canReturnFuture(Method method) {
         return method.getGenericReturnType() == Object.class
@@ -110,6 +125,8 @@ public final class ReturnedWork {
         held.coverWork(() -> {});
         // Cancelling this future does not stop the work, so it must not release the lock.
         CompletableFuture<Object> result = new CompletableFuture<>();
+        UNFINISHED.put(original, stage);
+        stage.whenComplete((value, error) -> UNFINISHED.remove(original, stage));
         stage.whenComplete((value, error) -> held.closeAsync().whenComplete((released, loss) -> {
             if (error == null && loss == null) {
                 result.complete(value);

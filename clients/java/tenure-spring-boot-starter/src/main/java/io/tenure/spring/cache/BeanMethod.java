@@ -36,9 +36,10 @@ record BeanMethod(Method method, Class<?> type) {
         return Stream.ofNullable(source.getCacheOperations(method, type)).flatMap(Collection::stream);
     }
 
-    /** Leaves out the annotations that name another cache manager. */
+    /** Leaves out the annotations that name another cache manager or a resolver. */
     Stream<CacheOperation> ownCacheOperations(CacheOperationSource source) {
-        return cacheOperations(source).filter(operation -> List.of("", "tenureCacheManager").contains(operation.getCacheManager()));
+        return cacheOperations(source).filter(operation -> operation.getCacheResolver().isEmpty())
+                .filter(operation -> List.of("", "tenureCacheManager").contains(operation.getCacheManager()));
     }
 
     boolean isReactive() {

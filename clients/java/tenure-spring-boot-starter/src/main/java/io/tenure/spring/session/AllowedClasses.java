@@ -23,7 +23,7 @@ final class AllowedClasses {
     AllowedClasses(List<String> packages, List<String> further) {
         packages.forEach(name -> allow(name, "**"));
         allow("java.lang", "Object", "String", "Boolean", "Character", "Number", "Byte", "Short", "Integer", "Long", "Float", "Double",
-                "Enum", "Throwable", "Exception", "RuntimeException", "StackTraceElement", "StringBuilder", "StringBuffer");
+                "Enum", "Throwable", "Exception", "RuntimeException", "StackTraceElement", "StringBuilder", "StringBuffer", "Class");
         allow("java", "math.*", "time.*", "net.URI", "sql.Date", "sql.Time", "sql.Timestamp");
         allow("java.util", "ArrayList", "LinkedList", "ArrayDeque", "Vector", "HashMap", "LinkedHashMap", "TreeMap", "EnumMap", "HashSet",
                 "LinkedHashSet", "TreeSet", "EnumSet", "Arrays", "Collections", "CollSer", "Date", "Locale", "Currency", "UUID",
@@ -40,8 +40,9 @@ final class AllowedClasses {
         entries.addAll(List.of("jakarta.validation.constraints.*", "org.hibernate.validator.constraints.**", "java.text.Normalizer"));
         entries.addAll(List.of("boolean", "char", "byte", "short", "int", "long", "float", "double"));
         allow("java.util", "Collection", "List", "Set", "SortedSet", "Map", "SortedMap", "Optional");
-        // The collections of a JPA entity, such as the roles of a user.
-        allow("org.hibernate", "collection.spi.*");
+        // The collections and lazy associations of a JPA entity, such as the roles of a user.
+        allow("org.hibernate", "collection.spi.*", "proxy.HibernateProxy", "proxy.AbstractSerializableProxy",
+                "proxy.pojo.bytebuddy.SerializableProxy");
         // The claims of a login with OpenID Connect.
         allow("java.net", "URL");
         allow("net.minidev.json", "JSONObject", "JSONArray");

@@ -104,13 +104,17 @@ public final class TenureSession implements Session {
     @Override
     public String changeSessionId() {
         WebToken token = WebToken.random();
-        write(() -> {
-            if (stored != null) {
-                stored = store.rotate(id, token);
-            }
-            newToken = token;
-            id = token.id();
-        });
+        try {
+            write(() -> {
+                if (stored != null) {
+                    stored = store.rotate(id, token);
+                }
+                newToken = token;
+                id = token.id();
+            });
+        } catch (WebSessionEndedException e) {
+            // After a double click on the login, the other request has replaced the token. The visitor keeps that one.
+        }
         return getId();
     }
 
@@ -235,7 +239,10 @@ public final class TenureSession implements Session {
             }
         } catch (WebSessionEndedException e) {
             markEnded();
-            throw e;
+            // Spring Security ends a surplus session during another login, which must not fail if that session has just ended.
+            if (attributes.get(Principals.EXPIRED) == null) {
+                throw e;
+            }
         } finally {
             writing.unlock();
         }

@@ -12,6 +12,11 @@ import io.tenure.web.WebContent;
 import io.tenure.web.WebSessionEndedException;
 import io.tenure.web.WebSessionId;
 import io.tenure.web.WebToken;
+import jakarta.persistence.ElementCollection;
+import jakarta.persistence.Entity;
+import jakarta.persistence.FetchType;
+import jakarta.persistence.Id;
+import jakarta.persistence.ManyToOne;
 import jakarta.servlet.Filter;
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.validation.constraints.Email;
@@ -29,6 +34,7 @@ import java.util.Collection;
 import java.util.EnumSet;
 import java.util.GregorianCalendar;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -87,6 +93,18 @@ class SessionRepositoryTest {
 
     record Form(@Email String email, @ISBN String book, @Normalized String name) implements Serializable {}
 
+    @Entity(name = "Customer")
+    static class Customer implements Serializable {
+        private static final long serialVersionUID = 1;
+
+        @Id long id;
+        @ManyToOne(fetch = FetchType.LAZY) Customer referrer;
+
+        @ElementCollection(fetch = FetchType.EAGER)
+        @SuppressWarnings("serial")
+        Set<String> roles = new HashSet<>(Set.of("buyer"));
+    }
+
     /** Makes Spring create the filter before it has registered ordinary post-processors. */
     record Early(SessionRepositoryFilter<?> filter) implements BeanPostProcessor {}
 
@@ -142,13 +160,15 @@ class SessionRepositoryTest {
         TenureSession changed = repository.findById(id);
         TenureSession rotated = repository.findById(id);
         TenureSession read = repository.findById(id);
+        TenureSession surplus = repository.findById(id);
         repository.deleteById(id);
         assertThat(read.<String>getAttribute("value")).isEqualTo("old");
         repository.save(read);
         changed.setAttribute("value", "new");
         assertThatThrownBy(() -> repository.save(changed)).isInstanceOf(WebSessionEndedException.class);
-        assertThatThrownBy(rotated::changeSessionId).isInstanceOf(WebSessionEndedException.class);
-        for (TenureSession session : List.of(changed, rotated)) {
+        rotated.changeSessionId();
+        surplus.setAttribute(Principals.EXPIRED, true);
+        for (TenureSession session : List.of(changed, rotated, surplus)) {
             repository.save(session);
             assertThat(session.isExpired()).isTrue();
             assertThat(repository.findById(session.getId())).isNull();
@@ -214,6 +234,22 @@ class SessionRepositoryTest {
                 context -> AutoConfigurationPackages.register((BeanDefinitionRegistry) context.getBeanFactory(), "io.tenure.spring")));
         assertThat(load(own, save(own, new Coupon("tea")))).isEqualTo(new Coupon("tea"));
         assertThatThrownBy(() -> save(own, new File("tea"))).hasMessageContainingAll("java.io.File", ALLOWED);
+    }
+
+    @Test
+    void anEntityCanHaveCollectionsAndLazyAssociations() {
+        var settings = new org.hibernate.cfg.Configuration().addAnnotatedClass(Customer.class)
+                .setProperty("hibernate.connection.url", "jdbc:h2:mem:customers").setProperty("hibernate.hbm2ddl.auto", "create");
+        try (var database = settings.buildSessionFactory()) {
+            Customer first = new Customer();
+            Customer second = new Customer();
+            second.id = 1;
+            second.referrer = first;
+            database.inTransaction(session -> List.of(first, second).forEach(session::persist));
+            TenureSessionRepository own = repositoryOf(application(ALLOWED + "=" + Customer.class.getName()));
+            String id = save(own, database.fromTransaction(session -> session.find(Customer.class, 1L)));
+            assertThat(((Customer) load(own, id)).roles).containsExactly("buyer");
+        }
     }
 
     @Test
