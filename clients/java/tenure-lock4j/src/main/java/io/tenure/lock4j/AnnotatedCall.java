@@ -14,6 +14,7 @@ import io.tenure.ThreadLock;
 import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.locks.LockedWork;
 import io.tenure.internal.spring.EarlierReads;
+import io.tenure.internal.spring.EntityReloader;
 import io.tenure.internal.spring.MethodResult;
 import io.tenure.internal.spring.ReturnedWork;
 import java.lang.reflect.AccessibleObject;
@@ -39,14 +40,18 @@ final class AnnotatedCall implements MethodInvocation, AutoCloseable {
     final boolean keepsLock;
     private final MethodInvocation invocation;
     private final @Nullable AnnotatedCall outer = INNERMOST.get();
+    /** Is null without the starter. */
+    private final @Nullable EntityReloader reloader;
     private boolean isAcquiring;
+    private boolean hasEarlierEntities;
     private List<String> staleNames = Collections.emptyList();
     /** Is null if the lock is from another executor. */
     private @Nullable HeldLock held;
     private Subscription release = () -> {};
 
-    AnnotatedCall(MethodInvocation invocation) {
+    AnnotatedCall(MethodInvocation invocation, @Nullable EntityReloader reloader) {
         this.invocation = invocation;
+        this.reloader = reloader;
         keepsLock = keepsLock(invocation.getMethod());
         INNERMOST.set(this);
     }
@@ -98,8 +103,11 @@ final class AnnotatedCall implements MethodInvocation, AutoCloseable {
         } else if (CallerTransaction.keepsSnapshot()) {
             throw EarlierReads.snapshotError(toString());
         } else if (EarlierReads.hasEntities(CallerTransaction.resources())) {
-            throw new TenureException(this + " cannot reload the JPA entities from before the lock, so updates could be lost; use "
-                    + "@TenureLock, lock before you load them, or set spring.jpa.open-in-view=false if no transaction is open");
+            if (reloader == null) {
+                throw new TenureException(this + " cannot reload the JPA entities from before the lock, so updates could be lost; add "
+                        + "tenure-spring-boot-starter, lock before you load them, or set spring.jpa.open-in-view=false");
+            }
+            hasEarlierEntities = true;
         }
     }
 
@@ -123,6 +131,9 @@ final class AnnotatedCall implements MethodInvocation, AutoCloseable {
             handle.coverWork();
             if (!unlockNow.equals(unlock)) {
                 ReturnedWork.checkIsFinished(lock, toString());
+            }
+            if (hasEarlierEntities) {
+                requireNonNull(reloader).reload(handle, toString());
             }
             return work.run(true, () -> result.record(ReturnedWork.cover(invocation.proceed(), getMethod(), lock, toString())));
         } catch (LockLostException e) {

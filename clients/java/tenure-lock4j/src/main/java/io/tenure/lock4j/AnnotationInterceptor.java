@@ -8,20 +8,24 @@ import com.baomidou.lock.aop.LockInterceptor;
 import com.baomidou.lock.executor.LockExecutor;
 import com.baomidou.lock.spring.boot.autoconfigure.Lock4jProperties;
 import io.tenure.HeldLock;
+import io.tenure.internal.spring.EntityReloader;
 import java.util.List;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
 
 /** Starts an {@link AnnotatedCall} for each call of a method with {@code @Lock4j}. The superclass builds the key, and handles a timeout. */
 final class AnnotationInterceptor extends LockInterceptor {
-    AnnotationInterceptor(
-            LockTemplate template, List<LockKeyBuilder> keys, List<LockFailureStrategy> failures, Lock4jProperties properties) {
+    private final @Nullable EntityReloader reloader;
+
+    AnnotationInterceptor(LockTemplate template, List<LockKeyBuilder> keys, List<LockFailureStrategy> failures, Lock4jProperties properties,
+            @Nullable EntityReloader reloader) {
         super(new AnnotationTemplate(template), keys, failures, properties);
+        this.reloader = reloader;
     }
 
     @Override
     public @Nullable Object invoke(MethodInvocation invocation) throws Throwable {
-        try (AnnotatedCall call = new AnnotatedCall(invocation)) {
+        try (AnnotatedCall call = new AnnotatedCall(invocation, reloader)) {
             return super.invoke(call);
         }
     }

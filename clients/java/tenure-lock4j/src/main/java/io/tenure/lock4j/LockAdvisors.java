@@ -8,12 +8,16 @@ import com.baomidou.lock.spring.boot.autoconfigure.Lock4jProperties;
 import io.tenure.InvalidArgumentException;
 import io.tenure.internal.spring.ReturnedWork;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.ClassFilter;
 import org.springframework.aop.Pointcut;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.ComposablePointcut;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -27,7 +31,7 @@ import org.springframework.scheduling.annotation.Async;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
-/** Replaces the advisor of lock4j, so that each retry acquires the lock again, and a return type that it cannot cover stops the start. */
+/** Replaces the advisor of lock4j, so that each retry acquires the lock again, and a method that it cannot cover stops the start. */
 @Configuration(proxyBeanMethods = false)
 @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
 @ConditionalOnMissingBean({LockInterceptor.class, LockAnnotationAdvisor.class})
@@ -37,7 +41,7 @@ final class LockAdvisors {
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
     static LockAnnotationAdvisor tenureLock4jAdvisor(LockInterceptor interceptor, Lock4jProperties properties) {
-        Pointcut locked = new ComposablePointcut(lockedMethods(interceptor)).intersection(checkingReturnTypes(properties));
+        Pointcut locked = new ComposablePointcut(lockedMethods(interceptor)).intersection(checkingMethods(properties));
         Pointcut notRetried = Retries.filter(locked, (method, type) -> !locksEachAttempt(method, type));
         return new LockAnnotationAdvisor(interceptor, Ordered.HIGHEST_PRECEDENCE) {
             private static final long serialVersionUID = 1;
@@ -75,13 +79,13 @@ final class LockAdvisors {
     }
 
     /** Spring asks the class filter when it creates a bean. */
-    private static ClassFilter checkingReturnTypes(Lock4jProperties properties) {
+    private static ClassFilter checkingMethods(Lock4jProperties properties) {
         ClassValue<Boolean> checked = new ClassValue<Boolean>() {
             @Override
             protected Boolean computeValue(Class<?> type) {
                 if (AnnotationUtils.isCandidateClass(type, Lock4j.class)) {
                     ReflectionUtils.doWithMethods(
-                            type, method -> checkReturnType(method, type, properties), ReflectionUtils.USER_DECLARED_METHODS);
+                            type, method -> check(method, type, properties), ReflectionUtils.USER_DECLARED_METHODS);
                 }
                 return true;
             }
@@ -89,18 +93,36 @@ final class LockAdvisors {
         return checked::get;
     }
 
-    private static void checkReturnType(Method method, Class<?> beanClass, Lock4jProperties properties) {
+    private static void check(Method method, Class<?> beanClass, Lock4jProperties properties) {
         Lock4j annotation = AnnotatedElementUtils.findMergedAnnotation(method, Lock4j.class);
-        if (annotation == null || !annotation.autoRelease()) {
+        if (annotation == null) {
             return;
         }
         Class<?> executor = annotation.executor() == LockExecutor.class ? properties.getPrimaryExecutor() : annotation.executor();
+        String obstacle = findObstacle(method, beanClass, annotation);
+        if (obstacle != null && (executor == null || executor == TenureLockExecutor.class)) {
+            throw new InvalidArgumentException("@Lock4j cannot work on " + ClassUtils.getQualifiedMethodName(method) + ": " + obstacle);
+        }
+    }
+
+    private static @Nullable String findObstacle(Method method, Class<?> beanClass, Lock4j annotation) {
+        int modifiers = method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL);
+        if (modifiers != 0) {
+            return "Spring cannot intercept a " + Modifier.toString(modifiers) + " method; remove the modifier";
+        } else if (isLifecycleMethod(method, beanClass)) {
+            return "Spring calls initialization and destruction methods without the lock; move the work to a method of another bean";
+        }
         boolean isAsync = Stream.of(AopUtils.getMostSpecificMethod(method, beanClass), beanClass)
                 .anyMatch(element -> AnnotatedElementUtils.hasAnnotation(element, Async.class));
         Class<?> uncovered = ReturnedWork.findUncovered(method, isAsync, false);
-        if (uncovered != null && (executor == null || executor == TenureLockExecutor.class)) {
-            throw new InvalidArgumentException("@Lock4j cannot work on " + ClassUtils.getQualifiedMethodName(method) + ": "
-                    + ReturnedWork.describe(uncovered) + ". @TenureLock also covers a Callable, WebAsyncTask or StreamingResponseBody");
-        }
+        return uncovered == null || !annotation.autoRelease() ? null
+                : ReturnedWork.describe(uncovered) + ". @TenureLock also covers a Callable, WebAsyncTask or StreamingResponseBody";
+    }
+
+    private static boolean isLifecycleMethod(Method method, Class<?> beanClass) {
+        return Stream.of(method.getAnnotations()).map(annotation -> annotation.annotationType().getName())
+                .anyMatch(name -> name.matches("(javax|jakarta)\\.annotation\\.(PostConstruct|PreDestroy)"))
+                || Stream.of(InitializingBean.class, DisposableBean.class)
+                        .anyMatch(type -> type.isAssignableFrom(beanClass) && ClassUtils.hasMethod(type, method));
     }
 }

@@ -10,12 +10,14 @@ import io.tenure.Tenure;
 import io.tenure.TenureBuilder;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Program;
+import io.tenure.internal.spring.EntityReloader;
 import io.tenure.internal.spring.PemLocations;
 import java.io.File;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.boot.autoconfigure.AutoConfigureAfter;
 import org.springframework.boot.autoconfigure.AutoConfigureBefore;
@@ -47,9 +49,9 @@ public final class TenureLock4jAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
-    static LockInterceptor tenureLock4jInterceptor(
-            @Lazy LockTemplate template, List<LockKeyBuilder> keys, List<LockFailureStrategy> failures, Lock4jProperties properties) {
-        return new AnnotationInterceptor(template, keys, failures, properties);
+    static LockInterceptor tenureLock4jInterceptor(@Lazy LockTemplate template, List<LockKeyBuilder> keys,
+            List<LockFailureStrategy> failures, Lock4jProperties properties, ObjectProvider<EntityReloader> reloader) {
+        return new AnnotationInterceptor(template, keys, failures, properties, reloader.getIfAvailable());
     }
 
     @Bean

@@ -7,13 +7,16 @@ import com.baomidou.lock.annotation.Lock4j;
 import io.tenure.HeldLock;
 import io.tenure.LockLostException;
 import io.tenure.Tenure;
+import io.tenure.internal.spring.EntityReloader;
 import io.tenure.testing.TenureServer;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
+import javax.annotation.PostConstruct;
 import org.assertj.core.api.ThrowingConsumer;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
@@ -185,11 +188,46 @@ class CoverageTest {
                     session.entityCount++;
                     seats.locked(() -> {});
                 });
-                assertThatThrownBy(() -> seats.separately(() -> {})).hasMessageContainingAll("Seats.separately", "JPA", "@TenureLock");
+                assertThatThrownBy(() -> seats.separately(() -> {})).hasMessageContainingAll("Seats.separately", "JPA", "starter");
             } finally {
                 TransactionSynchronizationManager.unbindResource(this);
             }
         });
+    }
+
+    @Test
+    void letsTheStarterReloadEntitiesFromBeforeTheLock() {
+        List<String> reloads = new ArrayList<>();
+        application.withBean(EntityReloader.class, () -> (held, caller) -> reloads.add(held.name())).run(context -> {
+            Seats seats = context.getBean(Seats.class);
+            OpenSession session = new OpenSession();
+            session.entityCount = 1;
+            TransactionSynchronizationManager.bindResource(this, session);
+            try {
+                seats.locked(() -> seats.locked(() -> assertThat(reloads).containsExactly(NAME)));
+            } finally {
+                TransactionSynchronizationManager.unbindResource(this);
+            }
+        });
+    }
+
+    static class WithFinalMethod {
+        @Lock4j
+        public final void run() {}
+    }
+
+    static class WithInitialization {
+        @Lock4j
+        @PostConstruct
+        public void run() {}
+    }
+
+    @Test
+    void refusesMethodsThatWouldRunWithoutTheLock() {
+        for (Class<?> type : Arrays.asList(WithFinalMethod.class, WithInitialization.class)) {
+            application.withUserConfiguration(type).run(context ->
+                    assertThat(context).getFailure().hasStackTraceContaining("@Lock4j cannot work on " + type.getName() + ".run"));
+        }
     }
 
     @Test

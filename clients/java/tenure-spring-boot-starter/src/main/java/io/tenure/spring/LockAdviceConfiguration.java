@@ -1,6 +1,8 @@
 package io.tenure.spring;
 
+import io.tenure.internal.spring.EntityReloader;
 import io.tenure.spring.internal.EarlyPostProcessor;
+import io.tenure.spring.internal.jpa.LoadedEntities;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.Pointcut;
 import org.springframework.aop.config.AopConfigUtils;
@@ -51,6 +53,13 @@ final class LockAdviceConfiguration {
     @ConditionalOnClass(name = CallerTransaction.REQUIRED_CLASS)
     static EarlyPostProcessor tenureTransactions() {
         return new Transactions();
+    }
+
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    @ConditionalOnClass(name = {"org.springframework.orm.jpa.EntityManagerHolder", "org.hibernate.Session"})
+    static EntityReloader tenureEntityReloader() {
+        return LoadedEntities::reload;
     }
 
     /** Makes Spring create proxies even with {@code spring.aop.auto=false}. */

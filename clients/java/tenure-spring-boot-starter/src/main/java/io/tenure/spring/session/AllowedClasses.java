@@ -36,6 +36,8 @@ final class AllowedClasses {
         // Logins, saved requests, CSRF tokens, flash attributes and the errors of forms.
         allow("org.springframework", "security.**", "web.servlet.FlashMap", "util.LinkedMultiValueMap", "util.MultiValueMapAdapter",
                 "web.util.HttpSessionMutexListener", "validation.**", "context.support.DefaultMessageSourceResolvable");
+        // Pages of Spring Data, and rows of JdbcTemplate.
+        allow("org.springframework", "data.domain.*", "util.LinkedCaseInsensitiveMap");
         // These errors contain the options of constraints, such as the flags of @Email, and the declared types of fields.
         entries.addAll(List.of("jakarta.validation.constraints.*", "org.hibernate.validator.constraints.**", "java.text.Normalizer"));
         entries.addAll(List.of("boolean", "char", "byte", "short", "int", "long", "float", "double"));

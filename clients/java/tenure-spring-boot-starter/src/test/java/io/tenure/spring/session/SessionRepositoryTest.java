@@ -59,6 +59,9 @@ import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.OverridingClassLoader;
+import org.springframework.data.domain.PageImpl;
+import org.springframework.data.domain.PageRequest;
+import org.springframework.data.domain.Sort;
 import org.springframework.mock.web.MockHttpServletRequest;
 import org.springframework.mock.web.MockHttpServletResponse;
 import org.springframework.security.authentication.AnonymousAuthenticationToken;
@@ -71,6 +74,7 @@ import org.springframework.session.Session;
 import org.springframework.session.web.http.HeaderHttpSessionIdResolver;
 import org.springframework.session.web.http.HttpSessionIdResolver;
 import org.springframework.session.web.http.SessionRepositoryFilter;
+import org.springframework.util.LinkedCaseInsensitiveMap;
 import org.springframework.validation.BeanPropertyBindingResult;
 import org.springframework.validation.BindingResult;
 import org.springframework.validation.beanvalidation.LocalValidatorFactoryBean;
@@ -257,7 +261,8 @@ class SessionRepositoryTest {
         for (Object value : List.of("text", "\ud800", true, 1, 2L, 0.5, BigDecimal.TEN, Instant.EPOCH, Locale.CHINA, new byte[] {1},
                 new String[] {"a"}, List.of(1), Map.of("@java", "x"), new ConcurrentHashMap<>(Map.of(1, 2)), new TreeSet<>(Set.of("a")),
                 EnumSet.of(DayOfWeek.MONDAY), TimeZone.getTimeZone("Asia/Shanghai"), new BitSet(), new Properties(),
-                new GregorianCalendar(2026, 0, 1), new AbstractMap.SimpleEntry<>(1, 2))) {
+                new GregorianCalendar(2026, 0, 1), new AbstractMap.SimpleEntry<>(1, 2), new LinkedCaseInsensitiveMap<>(),
+                new PageImpl<>(List.of(1), PageRequest.of(0, 1, Sort.by("name")), 1))) {
             assertThat(load(repository, save(repository, value))).isEqualTo(value).hasSameClassAs(value);
         }
         var failure = new InternalAuthenticationServiceException("no database", new IOException("down"));

@@ -143,7 +143,9 @@ final class ValueReader {
         return copy -> {
             copy.objects[number] = allocator.newInstance();
             Object object = setFields(copy.objects[number], fields, parts, copy);
-            return isReference ? LazyAssociations.resolve(object) : object;
+            // Other entities can have the same proxy.
+            copy.objects[number] = isReference ? LazyAssociations.resolve(object) : object;
+            return copy.objects[number];
         };
     }
 

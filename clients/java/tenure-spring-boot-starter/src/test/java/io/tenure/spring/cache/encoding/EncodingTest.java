@@ -205,6 +205,9 @@ class EncodingTest {
             assertThat(tea.parent.getId()).isEqualTo(1);
             assertThatThrownBy(tea.parent::getName).isInstanceOf(LazyInitializationException.class);
             assertThatThrownBy(tea.children::size).isInstanceOf(LazyInitializationException.class);
+            List<Category> sharing = copy(database.fromTransaction(
+                    session -> List.of(session.find(Category.class, 2L), session.getReference(Category.class, 1L))));
+            assertThat(sharing.get(0).parent).isSameAs(sharing.get(1));
             tea.name = "green tea";
             database.inTransaction(session -> session.merge(tea));
             database.inTransaction(session -> {
