@@ -19,6 +19,12 @@ import org.jspecify.annotations.Nullable;
 
 /** Functions for {@link CompletableFuture} that Java 8 lacks. Their callbacks get the original exception instead of its wrapper. */
 public final class Futures {
+    static {
+        // The JVM links a lambda at its first use, and repeats a failure to link it forever. So that must not happen in a full heap.
+        forward(done(), new CompletableFuture<>());
+        always(done(), () -> {});
+    }
+
     private Futures() {}
 
     public static CompletableFuture<Void> done() {

@@ -24,6 +24,7 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLongArray;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Predicate;
@@ -104,7 +105,10 @@ public final class Loop implements Executor {
         try {
             execute(() -> {
                 if (reply.start()) {
-                    Futures.when(Futures.start(() -> operation.apply(reply.cancelled)), reply::succeed, reply::fail);
+                    // These are linked before the operation can fill the heap.
+                    Consumer<T> succeed = reply::succeed;
+                    Consumer<RuntimeException> fail = reply::fail;
+                    Futures.when(Futures.start(() -> operation.apply(reply.cancelled)), succeed, fail);
                 }
             });
         } catch (Error e) {
@@ -133,8 +137,10 @@ public final class Loop implements Executor {
 
     /** Runs blocking code of this library on another thread, and completes the future on the loop. Callers limit how many run at once. */
     public <T> CompletableFuture<T> offload(Supplier<T> task) {
+        // It is linked before the task can fill the heap.
+        BiConsumer<T, Throwable> nothing = (value, error) -> {};
         try {
-            return CompletableFuture.supplyAsync(task, guarded(helpers)).whenCompleteAsync((value, error) -> {}, this);
+            return CompletableFuture.supplyAsync(task, guarded(helpers)).whenCompleteAsync(nothing, this);
         } catch (OutOfMemoryError e) {
             return Futures.failed(new UnavailableException("cannot start a thread: " + e.getMessage()));
         }
