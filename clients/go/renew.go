@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"container/heap"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -275,10 +276,21 @@ func (c *Client) renew(ctx context.Context, t renewalParams, ids []int64, lastRe
 		request.TtlMs = request.ExpectedTtlMs
 	}
 	hedgeDelay := max(min(lastRemaining/18, time.Second)+serverDelay(t.ttl), renewalPauseMin)
+	firstFailed := make(chan struct{})
 	return hedged(ctx, c, hedgeDelay, timeout, func(ctx context.Context, m *member) (renewal, error) {
 		answer, err := m.renew(ctx, request, delay)
 		if err == nil && answer.Header.GetClusterId() != t.cluster {
 			err = errOtherCluster
+		}
+		if err != nil && firstAttemptIn(ctx) != nil {
+			close(firstFailed)
+		} else if errors.Is(typed(err), ErrPermission) {
+			// After a change of the password, a copy cannot log in. The open stream of the first attempt still works.
+			select {
+			case <-firstFailed:
+			case <-ctx.Done():
+				err = ctx.Err()
+			}
 		}
 		return answer, err
 	})
@@ -331,8 +343,8 @@ func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest, 
 		return renewal{}, err
 	}
 	response, err := stream.Recv()
-	if err != nil && ctx.Err() == nil {
-		// The idle streams have the same connection and token. Each would cost an attempt and a pause.
+	if isNew := streamCtx != nil; err != nil && ctx.Err() == nil && !(isNew && needsLogin(err)) {
+		// The idle streams have the same connection and token. Each would cost an attempt and a pause. However, they outlast their token.
 		m.closeIdleStreams()
 	}
 	return renewal{response, sent}, err

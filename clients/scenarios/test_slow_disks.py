@@ -6,6 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from cluster import members
+from processes import run
 from recipes import TTL_MS
 from servers import Servers
 
@@ -53,3 +54,22 @@ def test_locks_are_kept_while_another_client_writes(servers, start, start_applic
     for driver in early + late:
         assert not driver.events("lost", "lock_lost"), driver
         driver.call("put", name=f"{name}-{driver}", key=name, value="still held")
+
+
+@pytest.mark.failover
+@pytest.mark.parametrize("servers", [1], indirect=True)
+def test_locks_are_kept_after_a_change_of_the_password(servers, start, languages, name):
+    """Each slow renewal gets a copy, whose login is refused before the renewal is answered."""
+    servers.enable_auth()
+    servers.tenure("user", "add", "bob:old", "--role=root")
+    holders = [start(language, "--user", "bob", "--password", "old") for language in languages]
+    for holder in holders:
+        holder.open(TTL_MS)
+        holder.call("lock", name=f"{name}-{holder}")
+    # The first renewal opens the stream.
+    servers.outlast(TTL_MS)
+    flags = [f"--endpoints={servers.endpoints}", *servers.client_flags]
+    run("tenure", *flags, "user", "passwd", "bob", "--interactive=false", stdin="new")
+    with servers.slow_disk(servers.members[0], FSYNC_MS):
+        servers.outlast(2 * TTL_MS)
+    assert [holder for holder in holders if not holder.call("held", name=f"{name}-{holder}")["held"]] == []

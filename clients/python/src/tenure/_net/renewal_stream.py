@@ -8,8 +8,9 @@ from google.protobuf.message import Message
 from .._runtime.clock import now, server_delay
 from .._runtime.runner import ignore
 from .._wire import leases as wire
-from ..errors import TenureError, Unavailable
+from ..errors import LoginFailed, TenureError, Unavailable
 from .cluster import HEDGE_DELAY, Cluster, check_cluster
+from .hedge import PAUSE
 from .hedge_timing import note_request
 from .http2 import Connection, Headers
 from .member import Member, Stream
@@ -68,7 +69,13 @@ class RenewalStreams[A: (wire.KeepAliveResponse, wire.ConfirmResponse)]:
 
         async def attempt(member: Member) -> tuple[float, A]:
             delay_ms = next(delays_ms, 0)
-            used.add(renewal_stream := await self._unused_stream(member, used))
+            try:
+                used.add(renewal_stream := await self._unused_stream(member, used))
+            except LoginFailed:
+                # After a change of the password, a copy cannot log in. The open stream of the first attempt still works.
+                while any(other.stream.is_open for other in used):
+                    await asyncio.sleep(PAUSE)
+                raise
             if isinstance(request, wire.KeepAliveRequest):
                 request.max_delay_ms = delay_ms
             sent_at = now()

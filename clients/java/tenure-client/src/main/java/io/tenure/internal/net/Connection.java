@@ -160,6 +160,7 @@ public final class Connection {
         final boolean isReusable;
         @Nullable Transfer<R> latest;
         long sentBytes;
+        boolean wasAnswered;
 
         Exchange(Rpc<Q, R> rpc) {
             this.rpc = rpc;
@@ -185,6 +186,7 @@ public final class Connection {
 
         @Override
         public void received(R answer) {
+            wasAnswered = true;
             countAnswer();
             if (isReusable && sentBytes < STREAM_BYTES_MAX && poolOf(rpc).size() < IDLE_STREAMS_MAX && !channel.isShutdown()) {
                 poolOf(rpc).push(this);
@@ -208,7 +210,8 @@ public final class Connection {
             if (Errors.isFromWorkingMember(error)) {
                 countAnswer();
             }
-            if (isReusable) {
+            // Open streams can outlast their token, so its refusal for a new stream says nothing about them.
+            if (isReusable && (wasAnswered || !(error instanceof Errors.TokenRefused))) {
                 // The idle streams may have the same invalid auth token. Each would cost a failed attempt and a pause.
                 closeIdleStreams();
             }

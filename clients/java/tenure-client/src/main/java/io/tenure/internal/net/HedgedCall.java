@@ -1,5 +1,6 @@
 package io.tenure.internal.net;
 
+import io.tenure.PermissionException;
 import io.tenure.Subscription;
 import io.tenure.UnavailableException;
 import io.tenure.internal.runtime.Clock;
@@ -91,6 +92,9 @@ final class HedgedCall<T> {
                 member.suspect();
                 askAfter(Math.min(pause, timeouts.hedgeDelay), member);
                 askAll();
+            } else if (timeouts.isRenewal && error instanceof PermissionException && isAwaitingResponse()) {
+                // After a change of the password, a copy cannot log in. The open stream of the first attempt still works.
+                errors.put(member, error);
             } else {
                 members.replace(first, member);
                 Futures.forward(answer, result);
@@ -135,6 +139,10 @@ final class HedgedCall<T> {
                 ask(member, Loop.RETRY_PAUSE);
             }
         }
+    }
+
+    private boolean isAwaitingResponse() {
+        return transfers.stream().anyMatch(each -> !each.response.isDone());
     }
 
     private boolean isInTransit() {
