@@ -68,8 +68,9 @@ func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, 
 		switch kv, err := c.getOrMark(ctx, key); {
 		case err != nil:
 			return nil, err
-		case kv == nil:
-			if value, hasRun, err := c.fill(ctx, key, ttl, fill); hasRun || err != nil {
+		// A mark without a lease would never expire.
+		case kv == nil, isFillMark(kv) && kv.Lease == 0:
+			if value, hasRun, err := c.fill(ctx, key, kv.GetModRevision(), ttl, fill); hasRun || err != nil {
 				return value, err
 			}
 		case !isFillMark(kv):
@@ -87,8 +88,8 @@ func (c *Cache) awaitOrFill(ctx context.Context, key string, ttl time.Duration, 
 	}
 }
 
-// fill does not run the function if another caller fills the key.
-func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fillFunc) (value []byte, hasRun bool, err error) {
+// fill does not run the function if the key has changed since the revision seen, which is 0 for a missing key.
+func (c *Cache) fill(ctx context.Context, key string, seen int64, ttl time.Duration, fill fillFunc) (value []byte, hasRun bool, err error) {
 	client := c.client
 	filler, err := client.Grant(ctx, Spec{TTL: fillerTTL, Holder: "cache", Forget: true})
 	if err != nil {
@@ -96,7 +97,7 @@ func (c *Cache) fill(ctx context.Context, key string, ttl time.Duration, fill fi
 	}
 	// This deletes the mark, unless the result has replaced it.
 	defer awaitCleanup(func() { _ = filler.Revoke(client.ctx, "") })
-	marked, err := client.swap(ctx, key, 0, clientv3.OpPut(key, fillMark, clientv3.WithLease(filler.ID())))
+	marked, err := client.swap(ctx, key, seen, clientv3.OpPut(key, fillMark, clientv3.WithLease(filler.ID())))
 	if err != nil {
 		return nil, false, err
 	} else if !marked.Succeeded {

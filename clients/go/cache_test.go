@@ -192,6 +192,8 @@ func TestAFillThatFailsOrIsOutdatedStoresNothing(t *testing.T) {
 		get(func() (string, error) { panic(broken) })
 	}()
 	c.untilKeys(client, "p/", 0)
+	// This mark has no lease.
+	must(client.Etcd().Put(ctx, "p/k", "\x00filling"))(t)
 	equal(t, string(must(get(func() (string, error) { c.run("del", "p/k"); return "own", nil }))(t)), "own")
 	c.untilKeys(client, "p/", 0)
 	equal(t, string(must(get(func() (string, error) { c.run("put", "p/k", "newer"); return "own", nil }))(t)), "newer")

@@ -152,3 +152,10 @@ def test_a_strict_cache_without_a_lease_never_answers_from_its_copy(client, monk
         assert cache.get_prefix("c/") == [cache.get("c/k")] == [client.get("c/k")]
         assert cache.get_or_fill("c/missing", lambda: "", ttl=60) == b""
         assert cache.get_or_fill("c/k", str, ttl=60) == b"new"
+        assert cache.get_or_fill("c/marked", lambda: "v", ttl=60) == b"v"
+
+
+def test_a_fill_replaces_a_mark_that_would_never_expire(client):
+    client.put("c/k", b"\0filling")
+    with client.cache("c/") as cache:
+        assert cache.get_or_fill("c/k", lambda: "v", ttl=60) == b"v"

@@ -80,13 +80,15 @@ impl Cache {
                 Some(kv) if !is_mark(&kv) => return Ok(Answer { value: kv.value, revision, age }),
                 // Tasks of this process wait for each other without asking the server.
                 _ if guard.is_none() => guard = Some(self.0.fills.acquire(slice::from_ref(&key)).await),
-                Some(_) => {
+                Some(mark) if mark.lease != 0 => {
                     // If the server cannot be reached, the next read says so.
                     let timeout = self.0.mirror.client.options().request_timeout;
                     let _ = time::timeout(timeout, self.changed(revision)).await;
                 }
-                None => {
-                    if let Some(filled) = self.fill(&key, ttl, &mut fill).await? {
+                // A mark without a lease would never expire.
+                found => {
+                    let seen = found.map_or(0, |mark| mark.mod_revision);
+                    if let Some(filled) = self.fill(&key, seen, ttl, &mut fill).await? {
                         return Ok(filled);
                     }
                 }
@@ -94,10 +96,11 @@ impl Cache {
         }
     }
 
-    /// Returns `None` if someone else fills the key.
+    /// Returns `None` if someone else fills the key. `seen` is the revision that has changed it last, or 0 if it is missing.
     async fn fill<V, E, F>(
         &self,
         key: &Bytes,
+        seen: i64,
         ttl: Duration,
         fill: &mut impl FnMut() -> F,
     ) -> Result<Option<Answer<Bytes>>, E>
@@ -110,7 +113,7 @@ impl Cache {
         // Dropping the session deletes the mark, unless the result has replaced it.
         let session = client.session("cache").ttl(FILLER_TTL).forget().open().await?;
         let mark = Txn::new()
-            .when(Compare::create_revision(key.clone()).equal(0))
+            .when(Compare::mod_revision(key.clone()).equal(seen))
             .then(Put::new(key.clone(), MARK).lease(session.id()));
         let Some(marked) = self.write(mark).await? else { return Ok(None) };
         let mut keys = FILLING.try_with(Vec::clone).unwrap_or_default();

@@ -76,10 +76,10 @@ class Filler:
 
     async def _try_copy(self, key: bytes) -> bytes | Mark | None:
         mirror = self._mirror
-        if found := mirror.get(key):
+        if (found := mirror.get_or_mark(key)) and found.value != FILLING:
             return found.value
-        if not mirror.has(key):
-            return await self._mark(key)
+        if not found or not found.lease:
+            return await self._mark(key, found)
         # If the cluster cannot be reached, the next attempt says so.
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(mirror.cluster.timeout):
@@ -87,18 +87,19 @@ class Filler:
         return None
 
     async def _try_cluster(self, key: bytes) -> bytes | Mark | None:
-        if not (found := await self._mirror.read_through(key)):
-            return await self._mark(key)
-        if found[0].value != FILLING:
-            return found[0].value
+        if (found := next(iter(await self._mirror.read_through(key)), None)) and found.value != FILLING:
+            return found.value
+        if not found or not found.lease:
+            return await self._mark(key, found)
         await asyncio.sleep(PAUSE)
         return None
 
-    async def _mark(self, key: bytes) -> Mark | None:
+    async def _mark(self, key: bytes, stray: kv.KeyValue | None) -> Mark | None:
+        """Replaces a mark without a lease, which would never expire."""
         lease = await self._leases.hold(GrantSpec(wire.NewLease(ttl_ms=MARK_TTL_MS, holder="cache", forget=True)))
         mark = None
         try:
-            when = kv.Compare.create_revision(key, "==", 0)
+            when = kv.Compare.mod_revision(key, "==", stray.mod_revision if stray else 0)
             if revision := await self._write(kv.txn([when], [kv.Put(key, FILLING, lease=lease.id)])):
                 mark = Mark(key, revision, lease)
             return mark

@@ -105,9 +105,8 @@ class Mirror:
         found = self._keys.get(key)
         return found if found and found.value != FILLING else None
 
-    def has(self, key: bytes) -> bool:
-        """Also while it is being computed."""
-        return self._keys.get(key) is not None
+    def get_or_mark(self, key: bytes) -> KeyValue | None:
+        return self._keys.get(key)
 
     def get_prefix(self, prefix: bytes) -> list[KeyValue]:
         found = [kv for kv in self._keys.copy().values() if kv and kv.key.startswith(prefix) and kv.value != FILLING]

@@ -77,8 +77,16 @@ class FillTest extends SharedServer {
     }
 
     @Test
+    void aMarkThatWouldNeverExpireIsReplaced() throws InterruptedException {
+        other.put("stray/a", "\0filling");
+        try (Cache cache = tenure.cache("stray/", HOUR)) {
+            assertThat(cache.getOrFill("stray/a", HOUR, () -> new byte[1])).hasSize(1);
+        }
+    }
+
+    @Test
     void anInterruptOrClosingTheCacheEndsTheWait() {
-        other.put("wait/a", "\0filling");
+        other.put("wait/a", "\0filling", HOUR);
         Cache cache = tenure.cache("wait/", HOUR);
         CompletableFuture<byte[]> first = cache.getOrFillAsync("wait/a", HOUR, () -> new byte[1], Runnable::run);
         Background<byte[]> second = Background.start(() -> cache.getOrFill("wait/a", HOUR, () -> new byte[1]));

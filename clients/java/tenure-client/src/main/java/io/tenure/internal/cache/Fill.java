@@ -87,7 +87,9 @@ final class Fill {
                 mirror.invalidate(key);
                 result.complete(kv.getValue().toByteArray());
             } else {
-                then(response.getKvsCount() == 0 ? fill() : change(response.getHeader()), done -> attempt());
+                // A mark without a lease would never expire.
+                KeyValue mark = response.getKvsCount() == 0 ? KeyValue.getDefaultInstance() : response.getKvs(0);
+                then(mark.getLease() == 0 ? fill(mark.getModRevision()) : change(response.getHeader()), done -> attempt());
             }
         });
     }
@@ -99,10 +101,11 @@ final class Fill {
         return changed;
     }
 
-    /** Completes the result, unless another caller fills the key. */
-    private CompletableFuture<Void> fill() {
+    /** Completes the result, unless the key has changed since this revision, which is 0 for a missing key. */
+    private CompletableFuture<Void> fill(long seen) {
         return core.grants.grant(FILLER).thenCompose(filler -> {
-            TxnRequest mark = TxnRequest.newBuilder().addCompare(Ops.modifiedAt(key, 0)).addSuccess(Ops.put(key, MARK, filler.id)).build();
+            TxnRequest mark =
+                    TxnRequest.newBuilder().addCompare(Ops.modifiedAt(key, seen)).addSuccess(Ops.put(key, MARK, filler.id)).build();
             CompletableFuture<Void> over = core.store.commit(mark)
                     .thenCompose(marked -> marked.getSucceeded() && !result.isDone() ? compute(marked.getHeader()) : Futures.done());
             // This deletes the mark, unless the value has replaced it.
