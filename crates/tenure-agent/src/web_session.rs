@@ -98,7 +98,8 @@ pub struct Content {
     /// The session ends if it is not touched for this long. The default is 30 minutes.
     #[serde(rename = "idle_ms", with = "milliseconds")]
     pub idle: Duration,
-    /// The application's data: at most [`DATA_BYTES_MAX`] bytes as JSON.
+    /// The application's data: at most [`DATA_BYTES_MAX`] bytes as JSON. An integer above 64 bits from another language appears as a float.
+    /// It keeps its digits in the store, and a change that would move or copy it fails.
     pub data: Map<String, Value>,
 }
 

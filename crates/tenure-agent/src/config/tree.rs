@@ -118,13 +118,13 @@ pub fn not_a_number(node: &Node, text: &str) -> String {
     node.error(format!("{text} is not a number in JSON; write it in quotes"))
 }
 
-/// The first number in a JSON document that a [`Value`] would round.
-pub fn rounded_number(node: &Node) -> Option<&str> {
+/// The numbers in a JSON document that a [`Value`] would round, as it would have them.
+pub fn rounded_numbers(node: &Node) -> Vec<Number> {
     match &node.content {
-        Content::Text(_) => None,
-        Content::Plain(text) => text.parse().is_ok_and(|number| !is_exact(&number, text)).then_some(text),
-        Content::List(items) => items.iter().find_map(rounded_number),
-        Content::Map(pairs) => pairs.iter().find_map(|(_, value)| rounded_number(value)),
+        Content::Text(_) => Vec::new(),
+        Content::Plain(text) => text.parse().into_iter().filter(|number| !is_exact(number, text)).collect(),
+        Content::List(items) => items.iter().flat_map(rounded_numbers).collect(),
+        Content::Map(pairs) => pairs.iter().flat_map(|(_, value)| rounded_numbers(value)).collect(),
     }
 }
 

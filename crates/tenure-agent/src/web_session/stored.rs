@@ -72,7 +72,8 @@ impl WebSessions {
         }
         let value = after.get_mut(self.keys.session(id).as_bytes()).expect("`entries` has added it");
         let new = serde_json::from_slice(value).expect("`entries` has read it");
-        let text = Bytes::from(rewrite(&String::from_utf8_lossy(&old.text), &new));
+        let text = rewrite(&String::from_utf8_lossy(&old.text), &new).map_err(WebSessionError::Invalid)?;
+        let text = Bytes::from(text);
         value.clone_from(&text);
         let lease = self.lease_for(old, content.idle).await?;
         let moves = lease != old.lease;
