@@ -193,15 +193,14 @@ impl Client {
         .map(|response| response.alarms)
     }
 
-    /// Disarms an alarm. An empty answer means that it was not active, or that only the member can disarm it: a member whose disk
-    /// is full raises an alarm that looks the same as the one for the quota.
+    /// Disarms an alarm. An empty answer means that it was no longer active when the last attempt arrived. It can also mean that only the
+    /// member can disarm it: a member whose disk is full raises an alarm that looks the same as the one for the quota.
     pub async fn disarm(&self, alarm: &pb::AlarmMember) -> Result<Vec<pb::AlarmMember>, ClientError> {
         let action = pb::alarm_request::AlarmAction::Deactivate.into();
         let request = pb::AlarmRequest { action, member_id: alarm.member_id, alarm: alarm.alarm };
-        self.unary(
-            Repeat::Never,
-            |channel| async move { MaintenanceClient::new(channel).alarm(request).await },
-        )
+        self.unary(Rules::WRITE_WITH_ID, |channel| async move {
+            MaintenanceClient::new(channel).alarm(request).await
+        })
         .await
         .map(|response| response.alarms)
     }

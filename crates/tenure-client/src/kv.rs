@@ -513,7 +513,7 @@ impl Client {
         revision: i64,
         physical: bool,
     ) -> Result<pb::CompactionResponse, ClientError> {
-        self.unary(Repeat::Never, |channel| async move {
+        self.unary(Rules::WRITE_WITH_ID, |channel| async move {
             kv(channel).compact(pb::CompactionRequest { revision, physical }).await
         })
         .await

@@ -17,7 +17,7 @@ impl Client {
             let request = request.clone();
             async move { CachesClient::new(channel).allow(request).await }
         };
-        self.unary(Repeat::Idempotent, allow).await.map(drop)
+        self.unary(Repeat::Idempotent.with_id(), allow).await.map(drop)
     }
 
     /// The opposite of [`Client::allow_caches`]. Existing caches lose their leases, and then ask the server for each read.
@@ -27,7 +27,7 @@ impl Client {
             let request = request.clone();
             async move { CachesClient::new(channel).disallow(request).await }
         };
-        self.unary(Repeat::Idempotent, disallow).await.map(drop)
+        self.unary(Repeat::Idempotent.with_id(), disallow).await.map(drop)
     }
 
     /// The prefixes that allow strict caches, and that the user may read.

@@ -185,13 +185,14 @@ impl Replica {
         }
         let Some(Pending { ticket: Some(ticket), physical, since, timeout, .. }) = pending else { return };
         self.effects.extend(denial.map(|denial| Effect::Denied(denial, Some(ticket))));
-        if self.alarms.is_quota_proposed() && applied.reply == Err(Refusal::NoSpace) {
+        let waits_for_alarm = self.alarms.is_quota_proposed() && applied.reply == Err(Refusal::NoSpace);
+        let repeated = running.write_id.filter(|_| applied.reply == Err(Refusal::Repeated));
+        let reply = repeated.and_then(|id| self.replies.first(id)).unwrap_or(applied.reply);
+        if waits_for_alarm {
             self.alarms.wait(ticket);
-        } else if physical && applied.reply.is_ok() {
-            self.old_versions.wait(ticket, applied.reply);
+        } else if physical && reply.is_ok() {
+            self.old_versions.wait(ticket, reply);
         } else {
-            let repeated = running.write_id.filter(|_| applied.reply == Err(Refusal::Repeated));
-            let reply = repeated.and_then(|id| self.replies.first(id)).unwrap_or(applied.reply);
             let answer = reply.map(Answer::Applied).map_err(Failure::from);
             if !awaited.is_empty() {
                 return self.cache_waits.add(Response { ticket, revision, answer }, awaited, now);

@@ -140,6 +140,15 @@ impl Handle {
         Handle { write_id: Some(Box::new(id)), ..self.clone() }
     }
 
+    /// For a write that the server repeats after a refusal, which has used up the ID. All copies of a request get the same IDs here.
+    pub(crate) fn for_retry(&self, number: u8) -> Handle {
+        let mut handle = self.clone();
+        if let Some(id) = &mut handle.write_id {
+            id.digest.0[0] ^= number;
+        }
+        handle
+    }
+
     pub(crate) fn has_write_id(&self) -> bool {
         self.write_id.is_some()
     }

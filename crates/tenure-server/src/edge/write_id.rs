@@ -21,10 +21,12 @@ static RECEIPTS: HeaderName = HeaderName::from_static("tenure-receipts");
 pub(super) static RECEIPT_COUNT: HeaderName = HeaderName::from_static("tenure-receipt-count");
 
 /// The methods that call [`Context::writer`].
-const METHODS: [&str; 21] = [
+const METHODS: [&str; 25] = [
     "/etcdserverpb.KV/Put",
     "/etcdserverpb.KV/DeleteRange",
     "/etcdserverpb.KV/Txn",
+    "/etcdserverpb.KV/Compact",
+    "/etcdserverpb.Maintenance/Alarm",
     "/etcdserverpb.Lease/LeaseGrant",
     "/etcdserverpb.Lease/LeaseRevoke",
     "/etcdserverpb.Auth/AuthEnable",
@@ -43,6 +45,8 @@ const METHODS: [&str; 21] = [
     "/tenure.v1.Leases/GrantHolderOnly",
     "/tenure.v1.Leases/Revoke",
     "/tenure.v1.Leases/Break",
+    "/tenure.v1.Caches/Allow",
+    "/tenure.v1.Caches/Disallow",
 ];
 
 pub(super) fn wants_count(headers: &HeaderMap) -> bool {

@@ -53,6 +53,31 @@ async fn a_late_repeat_does_not_bring_a_deleted_user_back() {
 }
 
 #[tokio::test]
+async fn repeats_of_maintenance_succeed_and_change_nothing() {
+    let served = Served::start().await;
+    let revision = served.kv().put(put_of("a", "1")).await.unwrap().into_inner().header.unwrap().revision;
+    let mut caches = leases::caches_client::CachesClient::new(served.channel());
+    let prefix = || leases::AllowRequest { prefix: "p/".into() };
+    let alarm = |action: pb::alarm_request::AlarmAction| pb::AlarmRequest {
+        action: action.into(),
+        member_id: 1,
+        alarm: pb::AlarmType::Nospace.into(),
+    };
+    for is_repeat in [false, true] {
+        served.kv().compact(once(pb::CompactionRequest { revision, physical: true })).await.unwrap();
+        caches.allow(once(prefix())).await.unwrap();
+        served.maintenance().alarm(once(alarm(pb::alarm_request::AlarmAction::Activate))).await.unwrap();
+        if !is_repeat {
+            served.maintenance().alarm(alarm(pb::alarm_request::AlarmAction::Deactivate)).await.unwrap();
+            caches.disallow(prefix()).await.unwrap();
+        }
+    }
+    let allowed = caches.list_prefixes(leases::ListPrefixesRequest {}).await.unwrap().into_inner().prefixes;
+    let alarms = served.maintenance().alarm(pb::AlarmRequest::default()).await.unwrap().into_inner().alarms;
+    assert_eq!((allowed, alarms), (vec![], vec![]));
+}
+
+#[tokio::test]
 async fn receipts_outlast_a_restart() {
     let served = Served::start().await;
     served.kv().put(once(put_of("a", "1"))).await.unwrap();
@@ -73,8 +98,8 @@ async fn an_id_that_cannot_be_honoured_is_refused() {
         check(put(id).await, Code::InvalidArgument, text);
     }
     check(put(&format!("1{ID}")).await, Code::FailedPrecondition, "tenure: the write ID is out of date");
-    let compacted = served.kv().compact(once(pb::CompactionRequest::default())).await;
-    check(compacted, Code::InvalidArgument, "tenure: this method does not support tenure-write-id");
+    let defragmented = served.maintenance().defragment(once(pb::DefragmentRequest {})).await;
+    check(defragmented, Code::InvalidArgument, "tenure: this method does not support tenure-write-id");
     let lease = leases::NewLease { ttl_ms: 60_000, holder_only: true, ..Default::default() };
     let request = once(leases::GrantRequest { leases: vec![lease] });
     let granted = LeasesClient::new(served.channel()).grant_holder_only(request).await;

@@ -89,7 +89,7 @@ fn a_command_that_times_out_exits_with_124() {
     // The kernel accepts the connection, but nothing answers.
     let silent = TcpListener::bind("127.0.0.1:0").expect("the machine has free ports");
     let endpoint = silent.local_addr().expect("it is bound").to_string();
-    let output = run(&["compact", "5", "--command-timeout", "200ms", "--endpoints", &endpoint]);
+    let output = run(&["lease", "grant", "10s", "--command-timeout", "200ms", "--endpoints", &endpoint]);
     assert_eq!(output.status.code(), Some(124));
     let text = format!(
         "error: no answer from http://{endpoint} within 200ms; the change may or may not have been made\n\

@@ -248,11 +248,12 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, pb::CompactionRequest { revision, physical }) = Caller::and_message(request);
         caller.note_admin_change(format!("compact {revision}"));
         self.ctx.check_root().await?;
         // Not timed: a physical compaction takes as long as it takes to free the space.
-        let compacted = self.ctx.handle.compact(Revision(revision), physical).await;
+        let compacted = writer.compact(Revision(revision), physical).await;
         let (header, ()) = compacted.map_err(errors::failure)?;
         Ok(Response::new(pb::CompactionResponse { header: Some(self.ctx.header(header)) }))
     }

@@ -21,6 +21,7 @@ use super::{from_proto, to_proto};
 use crate::calls::caller::Caller;
 use crate::compat::rust_client;
 use crate::config::identity::{ETCD_CLUSTER_MINOR, ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use crate::driver::handle::Handle;
 use crate::edge::{Context, errors};
 
 pub(crate) struct Maintenance {
@@ -57,6 +58,7 @@ impl Maintenance {
     /// Raises or clears an alarm. Returns this alarm, or nothing if there was none to clear.
     async fn change_alarm(
         &self,
+        writer: &Handle,
         action: AlarmAction,
         member: MemberId,
         alarm: Alarm,
@@ -64,7 +66,7 @@ impl Maintenance {
         let (_, before) = self.ctx.member_status().await?;
         let was_raised = before.alarms.contains(&(member, alarm));
         self.ctx.check_root().await?;
-        let changed = self.ctx.handle.change_alarm(action, member, alarm).await;
+        let changed = writer.change_alarm(action, member, alarm).await;
         let (header, alarms) = changed.map_err(errors::failure)?;
         let is_raised = alarms.contains(&(member, alarm));
         let shown = (is_raised || was_raised).then(|| to_proto::alarm(member, alarm));
@@ -89,6 +91,7 @@ fn signed(bytes: u64) -> i64 {
 impl maintenance_server::Maintenance for Maintenance {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         use pb::alarm_request::AlarmAction as Action;
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
         let member = MemberId(request.member_id);
         let alarm = from_proto::alarm(request.alarm);
@@ -100,10 +103,10 @@ impl maintenance_server::Maintenance for Maintenance {
         let (header, alarms) = match (Action::try_from(request.action), alarm) {
             (Ok(Action::Get), wanted) => self.alarms(wanted).await?,
             (Ok(Action::Activate), Some(alarm)) => {
-                self.change_alarm(AlarmAction::Activate, member, alarm).await?
+                self.change_alarm(&writer, AlarmAction::Activate, member, alarm).await?
             }
             (Ok(Action::Deactivate), Some(alarm)) => {
-                self.change_alarm(AlarmAction::Deactivate, member, alarm).await?
+                self.change_alarm(&writer, AlarmAction::Deactivate, member, alarm).await?
             }
             // Unknown alarms and actions have no effect.
             (Ok(Action::Activate | Action::Deactivate), None) | (Err(_), _) => {

@@ -18,11 +18,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::from_proto;
 use crate::calls::caller::Caller;
+use crate::driver::handle::Handle;
 use crate::edge::{Context, errors};
 use crate::telemetry::audit::Access;
 
 /// A disallowed prefix keeps its place until the next step of the lease clock, which comes within a second. `Allow` waits for that.
-const ROOM_ATTEMPTS: u32 = 8;
+const ROOM_ATTEMPTS: u8 = 8;
 const ROOM_PAUSE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Caches {
@@ -37,20 +38,21 @@ impl Caches {
     async fn set(
         &self,
         caller: &Caller,
+        writer: &Handle,
         request: pb::AllowRequest,
         is_allowed: bool,
     ) -> Result<pb::AllowResponse, Status> {
         let prefix = from_proto::allow(request)?;
         caller.subject().add(Access::Cache, KeyRange::prefix(prefix.clone()));
-        let mut answered = self.ctx.handle.allow_caches(prefix.clone(), is_allowed).await;
-        for _ in 0..ROOM_ATTEMPTS {
+        let mut answered = writer.allow_caches(prefix.clone(), is_allowed).await;
+        for retry in 1..=ROOM_ATTEMPTS {
             if !matches!(answered, Err(Failure::Refused(Refusal::TooManyCachePrefixes)))
                 || self.is_full().await
             {
                 break;
             }
             tokio::time::sleep(ROOM_PAUSE).await;
-            answered = self.ctx.handle.allow_caches(prefix.clone(), is_allowed).await;
+            answered = writer.for_retry(retry).allow_caches(prefix.clone(), is_allowed).await;
         }
         let (header, ()) = answered.map_err(|failure| super::failure(&self.ctx, failure))?;
         Ok(pb::AllowResponse { header: Some(self.ctx.header(header)) })
@@ -65,16 +67,18 @@ impl Caches {
 #[tonic::async_trait]
 impl caches_server::Caches for Caches {
     async fn allow(&self, request: Request<pb::AllowRequest>) -> Result<Response<pb::AllowResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
-        self.ctx.timed("Caches.Allow", &caller, 0, pin!(self.set(&caller, request, true))).await
+        self.ctx.timed("Caches.Allow", &caller, 0, pin!(self.set(&caller, &writer, request, true))).await
     }
 
     async fn disallow(
         &self,
         request: Request<pb::AllowRequest>,
     ) -> Result<Response<pb::AllowResponse>, Status> {
+        let writer = self.ctx.writer(&request)?;
         let (caller, request) = Caller::and_message(request);
-        self.ctx.timed("Caches.Disallow", &caller, 0, pin!(self.set(&caller, request, false))).await
+        self.ctx.timed("Caches.Disallow", &caller, 0, pin!(self.set(&caller, &writer, request, false))).await
     }
 
     async fn list_prefixes(
