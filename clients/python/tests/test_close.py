@@ -59,6 +59,57 @@ def test_close_renews_and_serves_a_function_until_it_ends(client, server, pool, 
     assert client.get("k") and not client.leader("a") and isinstance(waiting.exception(), tenure.Closed)
 
 
+@pytest.mark.parametrize("close", [lambda _, session: session.close(), lambda other, session: other.revoke([session])])
+def test_closing_a_session_waits_for_the_block_of_another_thread(client, server, pool, close):
+    def work():
+        with child.lock("a") as lock:
+            has_begun.set()
+            assert lock.wait_lost(TIMEOUT)
+            with pytest.raises(tenure.LockLost, match="session was closed"):
+                child.lock("b")
+            lock.put("k", "done")
+
+    has_begun = threading.Event()
+    with server.client(close_timeout=600) as other:
+        session = other.session(600)
+        child = other.grant(tenure.LeaseSpec(600, parent=session))
+        session.lock("own")
+        working = pool.submit(work)
+        assert has_begun.wait(TIMEOUT)
+        close(other, session)
+        working.result()
+        assert client.get("k") and not client.leases(ids=[session.id])
+
+
+def test_a_closed_session_expires_if_a_block_goes_on(client, server, pool):
+    with server.client(close_timeout=0) as other:
+        session = other.session(600)
+        lock = pool.submit(session.lock("a").__enter__).result()
+        session.close()
+        assert session.loss and lock.loss and client.leader("a")
+
+
+def test_closing_a_session_cancels_the_block_of_another_task_first(client, server):
+    async def main(other):
+        async def work():
+            async with session.lock("a") as lock:
+                has_begun.set()
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    await lock.put("k", "cleaned up")
+
+        has_begun, session = asyncio.Event(), await other.session(600)
+        working = asyncio.create_task(work())
+        await has_begun.wait()
+        await session.close()
+        with pytest.raises(tenure.LockLost):
+            await working
+
+    run(server, main)
+    assert client.get("k") and not client.leader("a")
+
+
 def test_a_generator_finishes_and_reenters_during_a_close(client, server, pool):
     def steps():
         yield other.current_lock()

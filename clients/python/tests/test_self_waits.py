@@ -38,6 +38,12 @@ def test_a_call_after_an_exit_stack_fails(client):
     assert not client.leader("a")
 
 
+def test_two_generators_that_one_instruction_reads_fail(client):
+    steps = client.locked("a", ttl=600)(lambda: (yield))
+    with fails(), contextlib.closing(steps()) as first:
+        list(zip(first, steps(), strict=True))
+
+
 def test_a_call_inside_a_wrapper_of_the_lock_fails(client):
     class Wrapper:
         def __enter__(self):

@@ -63,7 +63,9 @@ class Blocks:
             entry = self._first.pop()
         except IndexError:
             return None
-        if entry.loss():
+        # In this order, a session that closes either waits for the block, or prevents it.
+        self._core.runs.note_block(entry, start.owner)
+        if entry.loss() or entry.is_draining:
             self._core.runner.post(self._release_mutex)
             return None
         return Block(entry, start)

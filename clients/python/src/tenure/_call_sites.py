@@ -8,6 +8,7 @@ a block. So the frames on the stack count too.
 import asyncio
 import contextlib
 import inspect
+import threading
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
@@ -68,7 +69,9 @@ class CallSite:
             return False
         if not self.owner.includes(call.owner):
             return self.owner.awaits(call.owner)
-        # A pool's loop does not move on: it calls all work from one instruction.
+        if call.owner.thread is threading.main_thread() and not call.owner.task:
+            return True
+        # Any other thread or task can belong to a pool. A pool's loop calls all work from one instruction.
         has_moved_on = any(self.frames.get(frame, at) != at for frame, at in call.frames.items())
         return has_moved_on or any(own() is other() for own, _ in self.exit_stacks for other, _ in call.exit_stacks)
 

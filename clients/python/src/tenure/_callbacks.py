@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from ._leases.hold import CLOSING, Hold, State
+from ._leases.hold import Hold, State, is_closing
 from ._runtime import host
 from ._runtime.log import LOGGER
 from ._runtime.runner import within
@@ -22,7 +22,7 @@ _FAILED = "a callback for a risk or a loss has failed"
 
 
 async def report_loss(hold: Hold, callback: Callable[[Loss], object], launch: Launch) -> None:
-    if (loss := await hold.lost()).cause is not Cause.RELEASED or loss is CLOSING:
+    if (loss := await hold.lost()).cause is not Cause.RELEASED or is_closing(loss):
         launch(partial(callback, loss))
 
 

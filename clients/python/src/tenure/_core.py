@@ -30,7 +30,7 @@ from ._net.member import Member
 from ._net.renewal_stream import RenewalStreams
 from ._net.supervisor import Supervisor
 from ._runtime.log import log
-from ._runtime.runner import Runner, closed
+from ._runtime.runner import Runner, Work, closed
 from ._watch import Watches
 from ._wire import etcd
 from ._wire import leases as wire
@@ -194,14 +194,25 @@ class Core:
         self.leases.let_go(lease, "the lease was detached")
         return lease.id
 
-    async def revoke(self, results: Sequence[Lease | TenureError], reason: str = "") -> None:
-        await self.leases.revoke([lease for lease in results if isinstance(lease, Lease)], reason)
+    async def revoke(self, results: Sequence[Lease | TenureError]) -> None:
+        await self.leases.revoke([lease for lease in results if isinstance(lease, Lease)], "")
 
     async def end(self, lease: Lease, reason: str = "") -> None:
         """Revokes a lease. If no member answers, that goes on in the background."""
         if not lease.is_detached:
             with contextlib.suppress(Unavailable):
                 await self.leases.revoke([lease], reason)
+
+    def closer(
+        self, sessions: Sequence[Lease], reason: str, *, blocks_thread: bool
+    ) -> Callable[[Sequence[Lease]], Work[None]]:
+        """For the program's thread. The result revokes sessions once other threads and tasks have left their locks."""
+        own = self.runs.of_caller(sessions, blocks_thread=blocks_thread)
+
+        async def close(leases: Sequence[Lease]) -> None:
+            await self.leases.revoke(await self.runs.drain(leases, own, self.family.close_timeout), reason)
+
+        return close
 
     async def grant_unheld(self, new: wire.NewLease) -> int:
         """Grants a lease that this client neither renews nor revokes by itself."""

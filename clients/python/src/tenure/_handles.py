@@ -2,6 +2,7 @@
 which are the same for threads and for asyncio.
 """
 
+import contextlib
 import functools
 import math
 import os
@@ -31,8 +32,8 @@ from ._net import endpoint
 from ._net.tls import Tls
 from ._runtime.clock import now
 from ._runtime.log import LOGGER
-from ._runtime.runner import Runner, Work, within
-from .errors import Cause, Closed, InvalidArgument, LeaseLost, Loss
+from ._runtime.runner import Runner, Undo, Work, within
+from .errors import Cause, Closed, InvalidArgument, LeaseLost, Loss, Unavailable
 
 
 class Source[T](Protocol):
@@ -235,6 +236,17 @@ class SessionBase(Held):
     def _acquire(self, request: Request) -> Work[Entry]:
         take = functools.partial(self._core.locks.take, self._own)
         return self._core.runs.hold(nesting.recognize(self._core, request, take, self._own))
+
+    def _closer(self, reason: str, *, blocks_thread: bool) -> Undo[Lease]:
+        """If no member answers, the revoke goes on in the background."""
+        close = self._core.closer([self._own], reason, blocks_thread=blocks_thread)
+
+        async def close_one(lease: Lease) -> None:
+            if not lease.is_detached:
+                with contextlib.suppress(Unavailable):
+                    await close([lease])
+
+        return close_one
 
     def _check_can_start_block(self) -> None:
         self.check()

@@ -184,7 +184,7 @@ class Session(SessionBase, _Waits, _Closing):
 
         def end() -> None:
             if self._end_block(statement):
-                self._runner.detach(self._core.end, self._lease)
+                self._runner.detach(self._closer("", blocks_thread=True), self._lease)
 
         statement.at_end(end)
         self._blocks.append(statement)
@@ -223,7 +223,8 @@ class Session(SessionBase, _Waits, _Closing):
         caller holds the lock, or all permits, in one of these ways:
 
         - It has entered the lock, in a `with` statement or through an `ExitStack` whose `pop_all` it has not called.
-        - It reads a generator that has entered the lock.
+        - It reads a generator that has entered the lock. Outside the main thread, `zip(g(), g())` looks like the loop of
+          a thread pool, and waits.
         - It is a task that such a holder has started and now awaits: directly, with `gather`, with an unlimited `wait`,
           or at the end of a `TaskGroup`. The library cannot see other waits, such as for a thread, a queue or `shield`.
         """
@@ -257,9 +258,13 @@ class Session(SessionBase, _Waits, _Closing):
         return self._runner.block(self._core.detach(self._lease))
 
     def close(self, reason: str = "") -> None:
-        """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background."""
+        """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background.
+
+        The `with` blocks of its locks in other threads first get a loss, and up to `close_timeout` to end. If one goes on,
+        the lease is left to expire.
+        """
         if self._runner.is_usable or self._runner.is_forked:
-            self._runner.clean_up(lambda lease: self._core.end(lease, reason), self._lease)
+            self._runner.clean_up(self._closer(reason, blocks_thread=True), self._lease)
 
 
 class _Iterator[T](IteratorBase[T]):
@@ -412,8 +417,8 @@ class Client(ClientBase, _Closing):
 
     def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
-        core = self._core
-        core.runner.clean_up(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
+        core, leases = self._core, self._core.leases_of(sessions)
+        core.runner.clean_up(core.closer(leases, reason, blocks_thread=True), leases)
 
     def leases(
         self,

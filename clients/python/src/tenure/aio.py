@@ -283,9 +283,12 @@ class Session(SessionBase, _Waits, _Closing):
         return await self._runner.wait(self._core.detach(self._lease))
 
     async def close(self, reason: str = "") -> None:
-        """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background."""
+        """Revokes the lease with its keys, locks and children. If no member answers, that goes on in the background.
+
+        It first cancels the blocks of other tasks that hold its locks. The rest is as in `tenure.Session.close`.
+        """
         if self._runner.is_usable or self._runner.is_forked:
-            await self._runner.clean_up_async(lambda lease: self._core.end(lease, reason), self._lease)
+            await self._runner.clean_up_async(self._closer(reason, blocks_thread=False), self._lease)
 
 
 class _Iterator[T](IteratorBase[T]):
@@ -408,8 +411,8 @@ class Client(ClientBase, _Closing):
 
     async def revoke(self, sessions: Iterable[Session], reason: str = "") -> None:
         """Closes many sessions at once. After `Unavailable`, that goes on in the background."""
-        core = self._core
-        await core.runner.clean_up_async(lambda leases: core.revoke(leases, reason), core.leases_of(sessions))
+        core, leases = self._core, self._core.leases_of(sessions)
+        await core.runner.clean_up_async(core.closer(leases, reason, blocks_thread=False), leases)
 
     async def leases(
         self,

@@ -133,6 +133,11 @@ impl Copy {
         }
     }
 
+    /// The revision that readers see. That of other data would let writes pass that the cache does not have.
+    fn confirmable(&self) -> Option<i64> {
+        self.is_leased().then_some(self.revision)
+    }
+
     /// Whether the copy was loaded after the grant of the lease, and from the same cluster.
     fn is_leased(&self) -> bool {
         let LeaseState::Leased(StrictLease { granted, since, .. }) = &self.lease_state else { return false };
@@ -238,7 +243,7 @@ impl Mirror {
         let mut stream = RenewalStream::new(&self.client, ClusterCheck::of(&granted.header));
         loop {
             self.needs_confirmation.notified().await;
-            let Some(revision) = self.confirmable() else { continue };
+            let Some(revision) = self.copy.borrow().confirmable() else { continue };
             let request =
                 ConfirmRequest { id: granted.lease.id, secret: granted.lease.secret.clone(), revision };
             if stream.ask(request, timeout).await.is_err() {
@@ -246,12 +251,6 @@ impl Mirror {
                 self.needs_confirmation.notify_one();
             }
         }
-    }
-
-    /// The revision that readers see.
-    fn confirmable(&self) -> Option<i64> {
-        let copy = self.copy.borrow();
-        copy.is_leased().then_some(copy.revision)
     }
 
     /// Stops answering from the copy for good. Returns the request that releases the lease, if there is one.
@@ -323,6 +322,13 @@ mod tests {
         assert!(!answers(Copy { revision: 4, ..leased() }));
         assert!(!answers(Copy { loaded_at: Moment::FIRST, ..leased() }));
         assert!(!answers(Copy { cluster_id: 2, ..leased() }));
+    }
+
+    #[test]
+    fn only_a_copy_of_the_data_that_granted_the_lease_is_confirmed() {
+        assert_eq!(leased().confirmable(), Some(5));
+        assert_eq!(Copy { loaded_at: Moment::FIRST, ..leased() }.confirmable(), None);
+        assert_eq!(Copy { cluster_id: 2, ..leased() }.confirmable(), None);
     }
 
     #[test]

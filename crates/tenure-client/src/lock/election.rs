@@ -51,13 +51,9 @@ impl LockRequest {
             () = lock.session().at_risk() => {
                 Err(LockError::Lost(Loss::Unanswered { id: lock.session().id(), last_error: None }))
             }
-            done = scope::under(&lock, work(&lock)) => Ok(done),
+            done = scope::under(&lock, || work(&lock)) => done.map_err(LockError::Lost),
         };
         let done = done?;
-        // Blocking work does not notice that.
-        if lock.session().is_closed() {
-            return Err(LockError::Lost(lock.session().lost().await));
-        }
         match lock.release().await {
             Err(ClientError::LockLost { id }) => Err(LockError::Lost(Loss::Unclaimed { id })),
             // After other errors, the release is repeated in the background.

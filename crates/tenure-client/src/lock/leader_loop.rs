@@ -164,7 +164,7 @@ impl Candidate {
             biased;
             loss = lock.lost() => return Err(LockError::Lost(loss)),
             () = self.stop_and_time_out(&stop) => return Err(LockError::Lost(Loss::Stopped { id: session.id() })),
-            done = scope::under(&lock, work(&lock, stop.clone())) => done,
+            done = scope::under(&lock, || work(&lock, stop.clone())) => done.map_err(LockError::Lost)?,
         };
         term.has_work_returned = true;
         if stop.flag.is_set() && !self.shutdown.is_set() { Err(at_risk) } else { Ok(Some(done)) }

@@ -14,13 +14,14 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::{runtime, time};
+use tokio::{runtime, sync::watch, time};
 
 use super::{
     entry::Group,
     local_queue::LocalQueues,
     orphans::{Orphans, Owner},
     permits::EarlierPermits,
+    scope,
 };
 use crate::{
     channel::Client,
@@ -29,6 +30,7 @@ use crate::{
     fallback::AnyGrant,
     lease::LeaseId,
     leases::{NewLease, ttl_ms},
+    panics::log,
     renew::{
         keep_alive::{Check, Hold, KeepAlive, RISK_PARTS},
         loss::Loss,
@@ -49,9 +51,22 @@ struct Inner {
     alive: KeepAlive,
     grant: AnyGrant,
     is_detached: AtomicBool,
-    is_closed: AtomicBool,
+    phase: watch::Sender<Phase>,
+    /// Each piece of work under one of the session's locks has a receiver, so `close` can wait until there is none.
+    work: watch::Sender<()>,
+    close_timeout: Duration,
     orphans: Arc<Orphans>,
     lock_wait: Mutex<Option<String>>,
+}
+
+/// How far [`Session::close`] has got.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    #[default]
+    Open,
+    /// Work must stop, but its locks still cover it.
+    Stopping,
+    Closed,
 }
 
 /// Options for a session; see [`Client::session`].
@@ -159,7 +174,7 @@ impl SessionOptions {
         self
     }
 
-    /// Sets how long [`SessionOptions::lead_until`] waits for work that it has told to stop. The default is 10 s.
+    /// Sets how long [`SessionOptions::lead_until`] and [`Session::close`] wait for work to stop. The default is 10 s.
     pub fn close_timeout(mut self, timeout: Duration) -> SessionOptions {
         self.close_timeout = timeout;
         self
@@ -206,7 +221,9 @@ impl SessionOptions {
             lock_wait: Mutex::default(),
             grant,
             is_detached: AtomicBool::new(false),
-            is_closed: AtomicBool::new(false),
+            phase: watch::Sender::default(),
+            work: watch::Sender::default(),
+            close_timeout: self.close_timeout,
             orphans: Arc::default(),
         }))
     }
@@ -339,7 +356,9 @@ impl Session {
             alive,
             grant: grant.clone(),
             is_detached,
-            is_closed: AtomicBool::new(false),
+            phase: watch::Sender::default(),
+            work: watch::Sender::default(),
+            close_timeout: self.0.close_timeout,
             orphans: Arc::clone(orphans),
             lock_wait: Mutex::default(),
         })))
@@ -347,9 +366,34 @@ impl Session {
 
     /// Ends the session for all clones, and releases their locks. If the cluster does not answer or denies the permission, the client
     /// keeps trying in the background.
+    ///
+    /// It first drops the futures that [`run`](crate::LockRequest::run) and the leader loops run under these locks, except for its own
+    /// caller. If such work blocks for longer than the [close timeout](SessionOptions::close_timeout), the session is left to expire.
     pub async fn close(self) -> Result<(), ClientError> {
-        self.0.is_closed.store(true, Ordering::Relaxed);
+        scope::exempt_caller(&self);
+        self.0.phase.send_replace(Phase::Stopping);
+        // In a task, because the session must end even if the caller gives up.
+        tokio::spawn(self.close_after_work()).await.unwrap_or(Err(ClientError::SHUT_DOWN))
+    }
+
+    async fn close_after_work(self) -> Result<(), ClientError> {
+        let has_work_ended = time::timeout(self.0.close_timeout, self.0.work.closed()).await.is_ok();
+        self.0.phase.send_replace(Phase::Closed);
+        if !has_work_ended {
+            log!(warn, id = %self.id(), "work under a lock has not ended, so its session will expire");
+            self.abandon();
+            return Ok(());
+        }
         self.release().await
+    }
+
+    /// [`Session::close`] waits until the result is dropped.
+    pub(super) fn begin_work(&self) -> watch::Receiver<()> {
+        self.0.work.subscribe()
+    }
+
+    pub(super) fn phase(&self) -> watch::Receiver<Phase> {
+        self.0.phase.subscribe()
     }
 
     pub(super) async fn release(&self) -> Result<(), ClientError> {
@@ -385,8 +429,9 @@ impl Session {
         &self.0.owner.client
     }
 
+    /// Whether the program has called [`Session::close`].
     pub(crate) fn is_closed(&self) -> bool {
-        self.0.is_closed.load(Ordering::Relaxed)
+        *self.0.phase.borrow() != Phase::Open
     }
 
     /// The request for a child that ends with this session. `None` with etcd.
@@ -437,7 +482,7 @@ impl Drop for Inner {
     fn drop(&mut self) {
         // Without a runtime, the lease is left to expire.
         if !*self.is_detached.get_mut()
-            && !*self.is_closed.get_mut()
+            && *self.phase.borrow() == Phase::Open
             && self.alive.is_held()
             && let Ok(runtime) = runtime::Handle::try_current()
         {

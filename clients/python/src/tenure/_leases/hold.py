@@ -15,8 +15,13 @@ from typing import Any
 from .._runtime.clock import now
 from ..errors import Cause, Loss
 
-# Tells the holder of a lock to stop. The client keeps the lock while it waits for that.
+# These tell the holder of a lock to stop. The client keeps the lock while it waits for that.
 CLOSING = Loss(Cause.RELEASED, "the client was closed")
+SESSION_CLOSING = Loss(Cause.RELEASED, "its session was closed")
+
+
+def is_closing(loss: Loss | None) -> bool:
+    return loss is CLOSING or loss is SESSION_CLOSING
 
 
 class State(enum.Enum):
@@ -29,6 +34,7 @@ class Hold:
     """A lease or a claim. It ends with its parent at the latest."""
 
     ended: Loss | None = None
+    _is_draining = False
 
     def __init__(self, parent: Hold | None, deadline: float = math.inf, ttl: float = math.inf) -> None:
         self.parent = parent
@@ -48,11 +54,20 @@ class Hold:
         """It is at risk if no more than this time is left."""
         return self.ttl / 3
 
-    def _chain(self) -> Iterator[Hold]:
+    def chain(self) -> Iterator[Hold]:
+        """Itself and its ancestors."""
         hold: Hold | None = self
         while hold:
             yield hold
             hold = hold.parent
+
+    def drain(self) -> None:
+        self._is_draining = True
+
+    @property
+    def is_draining(self) -> bool:
+        """Whether it or an ancestor is revoked as soon as the work under its locks has ended."""
+        return any(hold._is_draining for hold in self.chain())
 
     def loss(self) -> Loss | None:
         if os.getpid() != self._pid:
@@ -69,7 +84,7 @@ class Hold:
         vars(self).setdefault("ended", loss)
 
     def remaining(self) -> float:
-        return 0 if self.loss() else max(0, min(hold.deadline for hold in self._chain()) - now())
+        return 0 if self.loss() else max(0, min(hold.deadline for hold in self.chain()) - now())
 
     def state(self) -> State:
         if self.remaining() > self.risk_margin:
@@ -93,12 +108,12 @@ class Hold:
     @contextlib.contextmanager
     def listening(self, listener: Callable[[], object]) -> Iterator[None]:
         """The loop calls the listener when this or one of its parents ends."""
-        for hold in self._chain():
+        for hold in self.chain():
             hold._listeners.add(listener)
         try:
             yield
         finally:
-            for hold in self._chain():
+            for hold in self.chain():
                 hold._listeners.discard(listener)
 
     async def at_risk(self) -> None:

@@ -14,7 +14,7 @@ from .. import _arguments as arguments
 from .. import _kv as kv
 from .._arguments import Text
 from .._leases.grants import GrantSpec, Leases
-from .._leases.hold import CLOSING, Hold, State
+from .._leases.hold import SESSION_CLOSING, Hold, State, is_closing
 from .._leases.lease import Lease
 from .._leases.table import end_of, list_all
 from .._net.hedge import PAUSE
@@ -86,8 +86,8 @@ class Entry(Hold):
 
     @property
     def is_stopping(self) -> bool:
-        """Whether it counts as lost only because the client is closing. The lock still protects its work."""
-        return self.ended is CLOSING and not self.is_released and not self.claim.loss()
+        """Whether it counts as lost only because its client or session is closing. The lock still protects its work."""
+        return is_closing(self.ended) and not self.is_released and not self.claim.loss()
 
     def check_protects(self) -> None:
         if not self.is_stopping:
@@ -249,6 +249,8 @@ class Locks:
                 claim = queueing.result()
                 if loss := claim.loss():
                     raise claim.error(loss)
+                if session.is_draining:
+                    raise claim.error(SESSION_CLOSING)
                 self._local_queues_in_use[claim] = local_queue
                 return acquisition, claim
             except BaseException as error:
@@ -356,7 +358,7 @@ class Locks:
                 await asyncio.wait([leaving], timeout=CLEANUP_TIMEOUT if was_lost else self._cluster.timeout)
                 if not was_lost and not leaving.done():
                     log(logging.WARNING, "cannot release %s yet, trying in the background", entry.request.title)
-                elif not was_lost and not leaving.result():
+                elif not was_lost and not leaving.result() and not acquisition.session.is_draining:
                     was_lost, entry.ended = True, Loss(Cause.UNCLAIMED)
                 is_clean = leaving.done() and not was_lost and not any(map(is_open, entry.claim.entries))
             elif entry.is_upgrade and not any(other.is_upgrade for other in acquisition.entries):

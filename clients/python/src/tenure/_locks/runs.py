@@ -1,17 +1,18 @@
-"""Tracks runs, so that closing the client does not pass on their locks too early. A run is the work under one entry of a
-lock, until its release. For `lead` and `locked`, that is a function which the library calls.
+"""Tracks runs, so that closing the client or a session does not pass on their locks too early. A run is the work under one
+entry of a lock, until its release. For `lead` and `locked`, that is a function which the library calls.
 """
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterator
+import weakref
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
 from .._leases.grants import Leases
-from .._leases.hold import CLOSING, Hold
+from .._leases.hold import CLOSING, SESSION_CLOSING, Hold
 from .._leases.lease import Lease
 from .._runtime.log import log
 from .._runtime.owner import Owner
@@ -35,6 +36,11 @@ class Run:
     # Its owner has called `close` outside of a block, and so has given up the lock.
     is_finished: bool = False
     cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def waits_for(self, caller: Owner, *, blocks_thread: bool) -> bool:
+        """Whether it cannot end before a call of the current thread returns."""
+        return self.owner.is_blocked_by_caller() if blocks_thread else self.owner == caller
 
 
 # The runs that the current code is part of, with the innermost one last.
@@ -48,6 +54,8 @@ class Runs:
         self.is_closing = False
         self._leases = leases
         self._runs: dict[Hold, Run] = {}
+        # The runs whose locks a revoke of each lease would release.
+        self._dependent: weakref.WeakKeyDictionary[Hold, set[Run]] = weakref.WeakKeyDictionary()
         # Closing cancels these tasks, except for those whose owner is in a run.
         self._waiting: dict[asyncio.Task[Any], Owner | None] = {}
         self._changed = asyncio.Event()
@@ -72,6 +80,10 @@ class Runs:
         entry = await (take() if is_nested else self._until_closing(take, owner))
         self._runs[entry] = run = Run(entry, owner, is_function)
         entry.on_released = self._forget
+        run.cleanup.callback(run.ended.set)
+        for lease in entry.acquisition.session.chain():
+            (dependent := self._dependent.setdefault(lease, set())).add(run)
+            run.cleanup.callback(dependent.discard, run)
         if not is_function:
             # A program need not release a lock that has ended with its session.
             run.cleanup.enter_context(entry.claim.listening(lambda: self._forget(entry)))
@@ -140,7 +152,7 @@ class Runs:
         # A callback is part of a run, but has a thread or task of its own.
         waiting = {run.owner for run in _CURRENT.get() if run.entry in self._runs}
         for run in runs:
-            is_own = run.owner.is_blocked_by_caller() if blocks_thread else run.owner == caller
+            is_own = run.waits_for(caller, blocks_thread=blocks_thread)
             run.has_called_close |= is_own or run.owner in waiting
             run.is_finished |= is_own and not run.is_function and not run.is_in_block
         self._leases.cluster.runner.post(self._changed.set)
@@ -174,6 +186,35 @@ class Runs:
             while isinstance(lease, Lease):
                 self._leases.let_go(lease, "the client was closed")
                 lease = lease.parent
+
+    def of_caller(self, sessions: Sequence[Lease], *, blocks_thread: bool) -> set[Run]:
+        """The runs that give up their locks because they close these sessions."""
+        caller = Owner.current()
+        return {run for run in self._depending_on(sessions) if run.waits_for(caller, blocks_thread=blocks_thread)}
+
+    def _depending_on(self, sessions: Sequence[Lease]) -> set[Run]:
+        """A lock outside of a block may have no work, and no owner who would release it."""
+        runs = set[Run]().union(*(self._dependent.get(session, ()) for session in sessions))
+        return {run for run in runs if run.is_in_block}
+
+    async def drain(self, sessions: Sequence[Lease], own: Collection[Run], timeout: float) -> list[Lease]:
+        """Stops the other blocks on these sessions, and waits for them. Returns the sessions that no run needs any more."""
+        for session in sessions:
+            session.drain()
+        with contextlib.suppress(TimeoutError):
+            async with within(timeout):
+                while runs := self._depending_on(sessions).difference(own):
+                    for run in runs:
+                        run.entry.end(SESSION_CLOSING)
+                    for run in runs:
+                        await run.ended.wait()
+        needed = {session for session in sessions if self._depending_on([session]).difference(own)}
+        for session in needed:
+            log(logging.WARNING, "%s is left to expire, because a holder of its locks has not ended", session.name)
+            # A child without a TTL would never expire.
+            asyncio.get_running_loop().call_later(session.remaining(), self._leases.give_up, [session])
+            self._leases.let_go(session, "its session was closed")
+        return [session for session in sessions if session not in needed]
 
     def log_abandoned(self) -> None:
         """For the caller of `close`. The process could exit before the loop's records are written."""

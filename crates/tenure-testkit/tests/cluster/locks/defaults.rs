@@ -1,13 +1,13 @@
 //! What a lock call does without further options: nested calls, short time limits, data below the name, and the log.
 
 use std::cell::Cell;
+use std::future::pending;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use tenure_client::leases::{ListRequest, NewLease};
 use tenure_client::{ClientError, Compare, Delete, Lock, LockError, Put, Txn, claim_key};
 use tenure_testkit::{TestCluster, in_time, simulate};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::open;
 
@@ -51,12 +51,65 @@ fn concurrent_nested_work_takes_turns() {
 }
 
 #[test]
-fn blocking_work_whose_session_was_closed_reports_the_loss() {
+fn closing_a_session_keeps_its_locks_until_their_work_is_dropped() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
-        let session = open(&cluster.client("a")).await;
-        let work = session.lock("a").run(async |_: &Lock| drop(session.clone().close().now_or_never()));
-        assert!(matches!(in_time("it returns", work).await, Err(LockError::Lost(_))));
+        let client = cluster.client("a");
+        for (name, delay) in [("a", SECOND), ("b", 11 * SECOND)] {
+            let session = open(&client).await;
+            let mut work = Box::pin(session.lock(name).run(async |_: &Lock| pending::<()>().await));
+            // Nothing polls the work after this, as if it blocked.
+            timeout(SECOND, &mut work).await.unwrap_err();
+            let closing = tokio::spawn(session.clone().close());
+            sleep(delay).await;
+            assert_eq!(client.holder_count(name).await.unwrap(), 1);
+            assert_eq!(closing.is_finished(), delay > 10 * SECOND);
+            assert!(matches!(in_time("it returns", work).await, Err(LockError::Lost(_))));
+            closing.await.unwrap().unwrap();
+            let next = open(&client).await;
+            drop(in_time("it is free", next.lock(name).acquire()).await.unwrap());
+        }
+    });
+}
+
+#[test]
+fn work_that_closes_its_own_session_does_not_wait_for_itself() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.client("a");
+        let session = open(&client).await;
+        let work = session.lock("a").run(async |_: &Lock| session.clone().close().await.unwrap());
+        assert!(matches!(timeout(SECOND, Box::pin(work)).await, Ok(Err(LockError::Lost(_)))));
+        sleep(SECOND).await;
+        assert_eq!(client.holder_count("a").await.unwrap(), 0);
+    });
+}
+
+#[test]
+fn a_fill_replaces_a_mark_that_would_never_expire() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.client("a");
+        client.put(Put::new("p/a", "\0filling")).await.unwrap();
+        let cache = client.cache("p/").open().await.unwrap();
+        let filled = cache.get_or_fill("p/a", SECOND, async || Ok::<_, ClientError>("v"));
+        assert_eq!(in_time("it returns", filled).await.unwrap().value, "v");
+    });
+}
+
+#[test]
+fn a_strict_cache_replaces_a_lease_that_has_ended() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let client = cluster.client("a");
+        client.allow_caches("p/").await.unwrap();
+        let _cache = client.cache("p/").strict("a").open().await.unwrap();
+        cluster.partition("a");
+        sleep(5 * SECOND).await;
+        assert_eq!(cluster.admin().cache_prefixes().await.unwrap()[0].cache_count, 0);
+        cluster.heal("a");
+        sleep(10 * SECOND).await;
+        assert_eq!(cluster.admin().cache_prefixes().await.unwrap()[0].cache_count, 1);
     });
 }
 
