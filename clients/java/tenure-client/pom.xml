@@ -20,6 +20,7 @@
     <grpc.version>1.86.0</grpc.version>
     <netty.version>4.2.22.Final</netty.version>
     <protobuf.version>4.37.1</protobuf.version>
+    <spring.version>5.3.31</spring.version>
   </properties>
 
   <!-- They are optional, so that the other modules see only the jar, as users do. -->
@@ -66,6 +67,19 @@
       <artifactId>gson</artifactId>
       <version>2.15.0</version>
       <optional>true</optional>
+    </dependency>
+    <!-- Only io.tenure.internal.spring uses these, in applications that have them. Spring 6 needs Java 17. -->
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-context</artifactId>
+      <version>${spring.version}</version>
+      <scope>provided</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework</groupId>
+      <artifactId>spring-tx</artifactId>
+      <version>${spring.version}</version>
+      <scope>provided</scope>
     </dependency>
   </dependencies>
 

@@ -13,9 +13,11 @@ import io.tenure.TenureException;
 import io.tenure.ThreadLock;
 import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.locks.LockedWork;
+import io.tenure.internal.spring.CallerTransaction;
 import io.tenure.internal.spring.EarlierReads;
 import io.tenure.internal.spring.EntityReloader;
 import io.tenure.internal.spring.MethodResult;
+import io.tenure.internal.spring.Retries;
 import io.tenure.internal.spring.ReturnedWork;
 import java.lang.reflect.AccessibleObject;
 import java.lang.reflect.Method;
@@ -128,7 +130,7 @@ final class AnnotatedCall implements MethodInvocation, AutoCloseable {
         MethodResult result = new MethodResult();
         // The second handle limits a shutdown's interrupt to the method, and reports a loss even if the release comes later.
         try (Subscription unused = unlockNow; HeldLock handle = lock.reenter()) {
-            handle.coverWork();
+            work.cover(handle, true);
             if (!unlockNow.equals(unlock)) {
                 ReturnedWork.checkIsFinished(lock, toString());
             }

@@ -1,6 +1,7 @@
 package io.tenure.lock4j;
 
 import io.tenure.internal.locks.LockedWork;
+import io.tenure.internal.spring.CallerTransaction;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.support.DefaultPointcutAdvisor;

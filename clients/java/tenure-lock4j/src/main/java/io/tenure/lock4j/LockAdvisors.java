@@ -6,9 +6,13 @@ import com.baomidou.lock.aop.LockInterceptor;
 import com.baomidou.lock.executor.LockExecutor;
 import com.baomidou.lock.spring.boot.autoconfigure.Lock4jProperties;
 import io.tenure.InvalidArgumentException;
+import io.tenure.internal.spring.Retries;
 import io.tenure.internal.spring.ReturnedWork;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
+import java.util.Objects;
+import java.util.function.Function;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.Advisor;
@@ -18,8 +22,10 @@ import org.springframework.aop.support.AopUtils;
 import org.springframework.aop.support.ComposablePointcut;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.beans.factory.InitializingBean;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
+import org.springframework.beans.factory.support.MergedBeanDefinitionPostProcessor;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
@@ -37,6 +43,8 @@ import org.springframework.util.ReflectionUtils;
 @ConditionalOnMissingBean({LockInterceptor.class, LockAnnotationAdvisor.class})
 final class LockAdvisors {
     private static final String RETRY_ADVISOR = "org.springframework.retry.annotation.RetryConfiguration";
+    private static final String LIFECYCLE_OBSTACLE =
+            "Spring calls initialization and destruction methods without the lock; move the work to a method of another bean";
 
     @Bean
     @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
@@ -69,6 +77,14 @@ final class LockAdvisors {
         };
     }
 
+    /** Only the definition of a bean names the methods in {@code @Bean(initMethod = ...)} and {@code destroyMethod}. */
+    @Bean
+    static MergedBeanDefinitionPostProcessor tenureLock4jLifecycleCheck(ObjectProvider<Lock4jProperties> properties) {
+        return (definition, type, name) -> Stream.of(definition.getInitMethodName(), definition.getDestroyMethodName())
+                .filter(Objects::nonNull).map(method -> ReflectionUtils.findMethod(type, method)).filter(Objects::nonNull)
+                .forEach(method -> check(method, annotation -> LIFECYCLE_OBSTACLE, properties::getObject));
+    }
+
     private static Pointcut lockedMethods(LockInterceptor interceptor) {
         return new LockAnnotationAdvisor(interceptor, 0).getPointcut();
     }
@@ -84,8 +100,9 @@ final class LockAdvisors {
             @Override
             protected Boolean computeValue(Class<?> type) {
                 if (AnnotationUtils.isCandidateClass(type, Lock4j.class)) {
-                    ReflectionUtils.doWithMethods(
-                            type, method -> check(method, type, properties), ReflectionUtils.USER_DECLARED_METHODS);
+                    ReflectionUtils.doWithMethods(type,
+                            method -> check(method, annotation -> findObstacle(method, type, annotation), () -> properties),
+                            ReflectionUtils.USER_DECLARED_METHODS);
                 }
                 return true;
             }
@@ -93,13 +110,13 @@ final class LockAdvisors {
         return checked::get;
     }
 
-    private static void check(Method method, Class<?> beanClass, Lock4jProperties properties) {
+    private static void check(Method method, Function<Lock4j, @Nullable String> findObstacle, Supplier<Lock4jProperties> properties) {
         Lock4j annotation = AnnotatedElementUtils.findMergedAnnotation(method, Lock4j.class);
         if (annotation == null) {
             return;
         }
-        Class<?> executor = annotation.executor() == LockExecutor.class ? properties.getPrimaryExecutor() : annotation.executor();
-        String obstacle = findObstacle(method, beanClass, annotation);
+        Class<?> executor = annotation.executor() == LockExecutor.class ? properties.get().getPrimaryExecutor() : annotation.executor();
+        String obstacle = findObstacle.apply(annotation);
         if (obstacle != null && (executor == null || executor == TenureLockExecutor.class)) {
             throw new InvalidArgumentException("@Lock4j cannot work on " + ClassUtils.getQualifiedMethodName(method) + ": " + obstacle);
         }
@@ -110,7 +127,7 @@ final class LockAdvisors {
         if (modifiers != 0) {
             return "Spring cannot intercept a " + Modifier.toString(modifiers) + " method; remove the modifier";
         } else if (isLifecycleMethod(method, beanClass)) {
-            return "Spring calls initialization and destruction methods without the lock; move the work to a method of another bean";
+            return LIFECYCLE_OBSTACLE;
         }
         boolean isAsync = Stream.of(AopUtils.getMostSpecificMethod(method, beanClass), beanClass)
                 .anyMatch(element -> AnnotatedElementUtils.hasAnnotation(element, Async.class));

@@ -222,12 +222,19 @@ class CoverageTest {
         public void run() {}
     }
 
+    static class Plain {
+        @Lock4j
+        public void run() {}
+    }
+
     @Test
     void refusesMethodsThatWouldRunWithoutTheLock() {
         for (Class<?> type : Arrays.asList(WithFinalMethod.class, WithInitialization.class)) {
             application.withUserConfiguration(type).run(context ->
                     assertThat(context).getFailure().hasStackTraceContaining("@Lock4j cannot work on " + type.getName() + ".run"));
         }
+        application.withBean(Plain.class, Plain::new, definition -> definition.setInitMethodName("run")).run(context ->
+                assertThat(context).getFailure().hasStackTraceContaining("@Lock4j cannot work on " + Plain.class.getName() + ".run"));
     }
 
     @Test

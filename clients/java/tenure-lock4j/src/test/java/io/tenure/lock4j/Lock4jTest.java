@@ -13,7 +13,6 @@ import io.tenure.InvalidArgumentException;
 import io.tenure.LeaseFilter;
 import io.tenure.Tenure;
 import io.tenure.testing.TenureServer;
-import java.io.File;
 import java.io.IOException;
 import java.net.URL;
 import java.net.URLClassLoader;
@@ -30,7 +29,6 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.zip.ZipEntry;
 import java.util.zip.ZipOutputStream;
-import org.assertj.core.api.Assertions;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -207,19 +205,5 @@ class Lock4jTest {
                             "tenure.ssl.key-file=file:" + certs + "shop.key")
                     .run(context -> context.getBean(Tenure.class).ping());
         }
-    }
-
-    /** These classes need Spring, so the client's jar cannot have them. */
-    @Test
-    void theCopiesOfTheStartersClassesAreCurrent() {
-        for (String name : Arrays.asList("ClientCloser.java", "WorkStopper.java", "CallerTransaction.java", "Retries.java")) {
-            assertThat(classBody(new File("src/main/java/io/tenure/lock4j", name)))
-                    .isEqualTo(classBody(new File("../tenure-spring-boot-starter/src/main/java/io/tenure/spring", name)));
-        }
-    }
-
-    private static String classBody(File file) {
-        String source = Assertions.contentOf(file);
-        return source.substring(source.indexOf("final class"));
     }
 }

@@ -7,6 +7,7 @@ import io.tenure.Tenure;
 import io.tenure.TenureException;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.spring.MethodResult;
+import io.tenure.internal.spring.Retries;
 import java.time.Duration;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;

@@ -1,6 +1,8 @@
 package io.tenure.spring;
 
+import io.tenure.internal.spring.CallerTransaction;
 import io.tenure.internal.spring.EntityReloader;
+import io.tenure.internal.spring.Retries;
 import io.tenure.spring.internal.EarlyPostProcessor;
 import io.tenure.spring.internal.jpa.LoadedEntities;
 import org.springframework.aop.Advisor;

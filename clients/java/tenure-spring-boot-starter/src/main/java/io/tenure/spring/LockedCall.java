@@ -9,6 +9,7 @@ import io.tenure.ThreadLock;
 import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.locks.LockedWork;
 import io.tenure.internal.locks.LockedWork.Body;
+import io.tenure.internal.spring.CallerTransaction;
 import io.tenure.internal.spring.EarlierReads;
 import io.tenure.internal.spring.ReturnedWork;
 import io.tenure.spring.internal.jpa.LoadedEntities;
@@ -80,7 +81,7 @@ final class LockedCall {
         Subscription release = HAS_TRANSACTIONS ? CallerTransaction.defer(unlock, work, followsSnapshot ? names : List.of()) : unlock;
         // This handle limits interrupts to the work, and reports a loss even if the release comes later.
         try (release; HeldLock held = lock.held().reenter()) {
-            held.coverWork();
+            work.cover(held, method.interrupts());
             if (!release.equals(unlock) && method.excludesOthers() && !method.isShared()) {
                 ReturnedWork.checkIsFinished(lock.held(), method.toString());
             }

@@ -2,6 +2,8 @@ package io.tenure.spring;
 
 import io.tenure.Tenure;
 import io.tenure.TenureBuilder;
+import io.tenure.internal.spring.ClientCloser;
+import io.tenure.internal.spring.WorkStopper;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;

@@ -71,8 +71,8 @@ public @interface TenureLock {
     boolean ephemeral() default false;
 
     /**
-     * Returns whether to interrupt the method if its lock is at risk or lost. Turn it off only for code that an interrupt harms, such as
-     * code with a shared {@code FileChannel}. The method can then run beside the next holder.
+     * Returns whether to interrupt the method if its lock is at risk or lost, and at the end of a shutdown. Turn it off only for code that
+     * an interrupt harms, such as code with a shared {@code FileChannel}. The method can then run beside the next holder.
      */
     boolean interrupt() default true;
 

@@ -1,6 +1,8 @@
 package io.tenure.spring;
 
 import io.tenure.internal.locks.LockedWork;
+import io.tenure.internal.spring.CallerTransaction;
+import io.tenure.internal.spring.Retries;
 import io.tenure.spring.internal.EarlyPostProcessor;
 import java.util.ArrayList;
 import java.util.List;

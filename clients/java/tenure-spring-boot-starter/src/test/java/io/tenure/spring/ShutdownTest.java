@@ -10,6 +10,7 @@ import io.tenure.LeaseFilter;
 import io.tenure.LockLostException;
 import io.tenure.Metric;
 import io.tenure.Tenure;
+import io.tenure.internal.locks.LockedWork;
 import io.tenure.testing.TenureServer;
 import jakarta.annotation.PreDestroy;
 import java.util.List;
@@ -22,6 +23,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.DisposableBean;
@@ -37,6 +39,11 @@ class ShutdownTest {
         boolean run(Runnable step) {
             step.run();
             return CurrentLock.get().isHeld();
+        }
+
+        @TenureLock(value = "work", interrupt = false)
+        void runUninterrupted(Runnable step) {
+            step.run();
         }
     }
 
@@ -137,12 +144,28 @@ class ShutdownTest {
                 started.countDown();
                 assertThatThrownBy(new CountDownLatch(1)::await).isInstanceOf(InterruptedException.class);
                 CurrentLock.get().txn().put("progress", "saved").commit();
+                // A database transaction would commit half of the method.
+                assertThatThrownBy(LockedWork::checkAll).isInstanceOf(LockLostException.class).hasMessageContaining("interrupted");
             }));
             new Thread(call).start();
             started.await();
             context.close();
             assertThat(call.get()).isTrue();
         });
+    }
+
+    @Test
+    void aMethodWithoutInterruptsGetsNoneAtAShutdown() {
+        try (TenureServer server = TenureServer.start()) {
+            Applications.on(server, Work.class).withPropertyValues("tenure.close-timeout=50ms").run(context -> {
+                AtomicBoolean wasInterrupted = new AtomicBoolean();
+                assertThatThrownBy(() -> context.getBean(Work.class).runUninterrupted(() -> {
+                    CompletableFuture.runAsync(context::close, task -> new Thread(task).start()).join();
+                    wasInterrupted.set(Thread.interrupted());
+                })).isInstanceOf(LockLostException.class);
+                assertThat(wasInterrupted).isFalse();
+            });
+        }
     }
 
     @Test

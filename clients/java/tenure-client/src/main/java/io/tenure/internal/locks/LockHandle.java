@@ -99,7 +99,10 @@ class LockHandle extends Handle implements HeldLock {
 
     @Override
     public Subscription coverWork() {
-        Interrupter interrupter = new Interrupter();
+        return interruptAtShutdown(new Interrupter());
+    }
+
+    Subscription interruptAtShutdown(Interrupter interrupter) {
         Subscription work = cover(() -> loop.interrupts().execute(interrupter::fire), interrupter::stop);
         Subscription ownership = own();
         return () -> {

@@ -21,6 +21,7 @@ public final class LockedWork {
 
     private final HeldLock held;
     private final Interrupter interrupter = new Interrupter();
+    private final Interrupter shutdown = new Interrupter();
     private final @Nullable LockedWork outer = INNERMOST.get();
 
     public LockedWork(HeldLock held) {
@@ -34,11 +35,21 @@ public final class LockedWork {
         }
     }
 
-    /** Throws if the lock is lost, or if the work was interrupted because of it. */
+    /** Makes a shutdown wait until this second handle of the lock is closed. */
+    public void cover(HeldLock handle, boolean interrupts) {
+        if (!interrupts) {
+            shutdown.stop();
+        }
+        CombinedLock.partsOf(handle).forEach(part -> part.interruptAtShutdown(shutdown));
+    }
+
+    /** Throws if the lock is lost, or if the work was interrupted. */
     public void check() {
         held.check();
         if (interrupter.hasFired()) {
             throw new LockLostException(new Loss(held.toString(), Loss.Kind.DEADLINE_PASSED, "its method was interrupted"));
+        } else if (shutdown.hasFired()) {
+            throw new LockLostException(new Loss(held.toString(), Loss.Kind.CLIENT_CLOSED, "its method was interrupted"));
         }
     }
 

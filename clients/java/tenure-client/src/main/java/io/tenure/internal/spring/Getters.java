@@ -4,7 +4,7 @@ import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import org.jspecify.annotations.Nullable;
 
-/** Reads objects of Spring and Hibernate by reflection. The client depends on neither, and JPA's package differs between Boot 2 and 3. */
+/** Reads objects of optional libraries, such as Hibernate, by reflection. JPA's package differs between Boot 2 and 3. */
 final class Getters {
     private Getters() {}
 

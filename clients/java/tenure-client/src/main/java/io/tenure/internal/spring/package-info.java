@@ -1,4 +1,4 @@
-/** Code that the starter and the module for lock4j share. It does not depend on Spring. */
+/** Code that the starter and the module for lock4j share. It is compiled with Spring 5.3, and only these modules load it. */
 @NullMarked
 package io.tenure.internal.spring;
 

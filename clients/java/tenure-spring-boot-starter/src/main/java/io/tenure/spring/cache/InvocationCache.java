@@ -29,7 +29,7 @@ final class InvocationCache extends CacheAdapter {
     @Override
     void missed(@Nullable String key) {
         if (isLoad) {
-            origin = objects.origins.current();
+            origin = objects.origins.ofLoad();
             earlierKey = key;
         }
     }

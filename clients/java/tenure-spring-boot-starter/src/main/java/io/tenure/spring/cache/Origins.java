@@ -3,10 +3,12 @@ package io.tenure.spring.cache;
 import io.tenure.Subscription;
 import io.tenure.internal.cache.SharedCaches;
 import io.tenure.internal.cache.Version;
+import io.tenure.spring.internal.jpa.UnsavedChanges;
 import java.util.Collections;
 import java.util.Map;
 import java.util.Objects;
 import java.util.WeakHashMap;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.util.ClassUtils;
 
@@ -19,6 +21,9 @@ final class Origins {
 
     private static final boolean HAS_TRANSACTIONS =
             ClassUtils.isPresent("org.springframework.transaction.TransactionExecutionListener", Origins.class.getClassLoader());
+
+    private static final boolean HAS_HIBERNATE = Stream.of(TransactionHooks.ENTITY_MANAGER_HOLDER, "org.hibernate.Session")
+            .allMatch(name -> ClassUtils.isPresent(name, Origins.class.getClassLoader()));
 
     private final SharedCaches shared;
     @SuppressWarnings("ThreadLocalUsage") // An application has one instance.
@@ -52,6 +57,11 @@ final class Origins {
 
     Version now() {
         return shared.version();
+    }
+
+    /** A load gets the entities that its caller has changed. Only a commit would make these changes real. */
+    Origin ofLoad() {
+        return HAS_HIBERNATE && !canWrite() && UnsavedChanges.exist() ? UNKNOWN : current();
     }
 
     Origin current() {

@@ -23,10 +23,11 @@ final class ReactiveTransactions {
         }
         List<BeanMethod> reactive = BeanMethod.all(beans).filter(BeanMethod::isReactive).toList();
         Optional<BeanMethod> cached = beans.getBeanProvider(CacheOperationSource.class).stream()
-                .flatMap(source -> reactive.stream().filter(method -> method.ownCacheOperations(source).findAny().isPresent())).findFirst();
+                .flatMap(source -> BeanMethod.all(beans).filter(method -> method.ownCacheOperations(source).findAny().isPresent()))
+                .findFirst();
         Optional<String> user = Stream.concat(annotatedUsers(beans, reactive), injectedUsers(beans, managers)).findFirst();
         if (cached.isPresent() && user.isPresent()) {
-            throw new IllegalStateException(cached.get() + " is reactive and has a cache annotation, and " + user.get() + " uses reactive "
+            throw new IllegalStateException(cached.get() + " has a cache annotation, and " + user.get() + " uses reactive "
                     + "transactions. Tenure's caches cannot see them, and would keep old or uncommitted values. Remove the annotation, or "
                     + "name another cacheManager in it");
         }

@@ -60,7 +60,7 @@ final class SingleLoad {
             if (found != null) {
                 return found.get();
             }
-            Origins.Origin origin = objects.origins.current();
+            Origins.Origin origin = objects.origins.ofLoad();
             Object value = run(loader);
             store(value, origin);
             return value;
@@ -96,7 +96,7 @@ final class SingleLoad {
     }
 
     private <T> void load(Supplier<CompletableFuture<T>> loader, CompletableFuture<T> result) {
-        Origins.Origin origin = objects.origins.current();
+        Origins.Origin origin = objects.origins.ofLoad();
         // Others also take over if the caller gives up.
         Futures.onFailure(result, error -> mark.close());
         try {

@@ -8,6 +8,9 @@ import jakarta.persistence.Id;
 import jakarta.servlet.Filter;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.UUID;
+import java.util.function.Consumer;
+import org.hibernate.SessionFactory;
 import org.hibernate.cfg.Configuration;
 import org.junit.jupiter.api.Test;
 import org.springframework.orm.jpa.EntityManagerHolder;
@@ -77,23 +80,52 @@ class CacheTransactionTest extends TwoInstances {
 
     @Test
     void aLoadFromTheEntityManagerOfAnOlderRequestIsDiscarded() throws Exception {
-        first.context().getBean("tenureCacheFilter", Filter.class).doFilter(null, null, (request, response) -> {
-            second.bean().evict(key);
-            TransactionSynchronizationManager.bindResource(this, new EntityManagerHolder(null));
+        inRequest(entities -> {
+            elsewhere(() -> second.bean().evict(key));
             first.get(key, "old");
-            TransactionSynchronizationManager.unbindResource(this);
         });
         assertNotCached();
+    }
+
+    @Test
+    void aLoadIsDiscardedIfItsCallerHasUnsavedChanges() throws Exception {
+        inRequest(entities -> {
+            Price price = entities.find(Price.class, 1L);
+            price.label = "unsaved";
+            assertThat(first.bean().get(key, () -> price.label)).isEqualTo("unsaved");
+            first.bean().getOnce(key, () -> price.label);
+            assertNotCached();
+            price.label = "old";
+            first.bean().get(key, () -> price.label);
+        });
+        assertThat(second.get(key, "loaded")).isEqualTo("old");
+    }
+
+    private static SessionFactory openDatabase() {
+        SessionFactory database = new Configuration().addAnnotatedClass(Price.class).setProperty("hibernate.hbm2ddl.auto", "create")
+                .setProperty("hibernate.connection.url", "jdbc:h2:mem:" + UUID.randomUUID()).buildSessionFactory();
+        database.inTransaction(session -> session.persist(new Price()));
+        return database;
+    }
+
+    /** As with open-in-view. */
+    private void inRequest(Consumer<EntityManager> handler) throws Exception {
+        try (var database = openDatabase(); var entities = database.createEntityManager()) {
+            TransactionSynchronizationManager.bindResource(database, new EntityManagerHolder(entities));
+            try {
+                Filter filter = first.context().getBean("tenureCacheFilter", Filter.class);
+                filter.doFilter(null, null, (request, response) -> handler.accept(entities));
+            } finally {
+                TransactionSynchronizationManager.unbindResource(database);
+            }
+        }
     }
 
     @Test
     void aListenerStoresNoOldEntityAfterTheCommit() {
         // A random key could share its group with the unchanged one.
         key = "price";
-        var settings = new Configuration().addAnnotatedClass(Price.class)
-                .setProperty("hibernate.connection.url", "jdbc:h2:mem:prices").setProperty("hibernate.hbm2ddl.auto", "create");
-        try (var database = settings.buildSessionFactory()) {
-            database.inTransaction(session -> session.persist(new Price()));
+        try (var database = openDatabase()) {
             EntityManager entities = SharedEntityManagerCreator.createSharedEntityManager(database);
             var manager = new JpaTransactionManager(database);
             first.context().getBean(ConfigurableTransactionManager.class).getTransactionExecutionListeners().forEach(manager::addListener);

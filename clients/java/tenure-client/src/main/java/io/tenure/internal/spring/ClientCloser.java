@@ -1,4 +1,4 @@
-package io.tenure.lock4j;
+package io.tenure.internal.spring;
 
 import io.tenure.Tenure;
 import org.jspecify.annotations.Nullable;
@@ -9,13 +9,11 @@ import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 /**
  * Closes the client after the beans of the application. Schedulers and annotated methods use locks without depending on the client's bean,
  * so Spring could destroy that bean too early. It creates post-processors first, and destroys them last.
- *
- * <p>The starter has the same class, but needs Java 17.
  */
-final class ClientCloser implements BeanFactoryPostProcessor, DisposableBean {
+public final class ClientCloser implements BeanFactoryPostProcessor, DisposableBean {
     private volatile @Nullable Tenure client;
 
-    Tenure closeLast(Tenure tenure) {
+    public Tenure closeLast(Tenure tenure) {
         client = tenure;
         return tenure;
     }

@@ -1,4 +1,4 @@
-package io.tenure.lock4j;
+package io.tenure.internal.spring;
 
 import java.lang.reflect.Method;
 import java.util.function.BiPredicate;
@@ -13,24 +13,20 @@ import org.springframework.core.Ordered;
 import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 
-/**
- * Moves the lock of a method with Spring Retry's {@code @Retryable} inside the retry. That of Spring Framework 7 is outermost anyway.
- *
- * <p>The starter has the same class, but needs Java 17.
- */
-final class Retries {
+/** Moves the lock of a method inside the retry of Spring Retry or Resilience4j. That of Spring Framework 7 is outermost anyway. */
+public final class Retries {
     /** This is also Spring Retry's order, and the last before transactions. Its advisor is an introduction, which wins the tie. */
-    static final int ORDER = Ordered.LOWEST_PRECEDENCE - 1;
+    public static final int ORDER = Ordered.LOWEST_PRECEDENCE - 1;
 
     private Retries() {}
 
-    static boolean isRetried(Method method, Class<?> beanClass) {
+    public static boolean isRetried(Method method, Class<?> beanClass) {
         return has(method, beanClass, "org.springframework.retry.annotation.Retryable")
                 || has(method, beanClass, "io.github.resilience4j.retry.annotation.Retry");
     }
 
     /** Returns true if an exception after the method's commit would repeat its transaction. It needs spring-tx. */
-    static boolean wouldRepeatCommit(Method method, Class<?> beanClass) {
+    public static boolean wouldRepeatCommit(Method method, Class<?> beanClass) {
         return (isRetried(method, beanClass) || has(method, beanClass, "org.springframework.resilience.annotation.Retryable"))
                 && CallerTransaction.declaredBy(method, beanClass) != null;
     }
@@ -41,7 +37,7 @@ final class Retries {
     }
 
     /** Returns the locked methods that pass the filter. */
-    static Pointcut filter(Pointcut locked, BiPredicate<Method, Class<?>> filter) {
+    public static Pointcut filter(Pointcut locked, BiPredicate<Method, Class<?>> filter) {
         return new ComposablePointcut(locked).intersection(new StaticMethodMatcher() {
             @Override
             public boolean matches(Method method, Class<?> beanClass) {
@@ -50,7 +46,7 @@ final class Retries {
         });
     }
 
-    static DefaultPointcutAdvisor advisor(Advice advice, Pointcut pointcut, int order) {
+    public static DefaultPointcutAdvisor advisor(Advice advice, Pointcut pointcut, int order) {
         DefaultPointcutAdvisor advisor = new DefaultPointcutAdvisor(pointcut, advice);
         advisor.setOrder(order);
         return advisor;

@@ -1,11 +1,10 @@
-package io.tenure.spring;
+package io.tenure.internal.spring;
 
 import io.tenure.LockLostException;
 import io.tenure.Subscription;
 import io.tenure.ThreadLock;
 import io.tenure.internal.locks.AnnotatedWork;
 import io.tenure.internal.locks.LockedWork;
-import io.tenure.internal.spring.EarlierReads;
 import java.lang.reflect.Method;
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -18,20 +17,20 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** Ties a lock to a transaction that began before it. This class is loaded only if the application has spring-tx. */
-final class CallerTransaction {
-    static final String REQUIRED_CLASS = "org.springframework.transaction.support.TransactionSynchronizationManager";
+public final class CallerTransaction {
+    public static final String REQUIRED_CLASS = "org.springframework.transaction.support.TransactionSynchronizationManager";
     private static final AnnotationTransactionAttributeSource ANNOTATIONS = new AnnotationTransactionAttributeSource(false);
 
     private CallerTransaction() {}
 
     /** Returns true if the thread holds all the names, and has no stale reads from before it acquired them. */
-    static boolean isReentry(ThreadLock lock, List<String> names) {
+    public static boolean isReentry(ThreadLock lock, List<String> names) {
         StaleNames stale = StaleNames.find();
         return AnnotatedWork.holdsAllNames(lock) && (stale == null || names.stream().noneMatch(stale.names::contains));
     }
 
     /** Returns true if the thread's reads may not see later commits. */
-    static boolean keepsSnapshot() {
+    public static boolean keepsSnapshot() {
         if (TransactionSynchronizationManager.isActualTransactionActive() && !TransactionSynchronizationManager.isSynchronizationActive()) {
             // The transaction has completed, and Spring is calling its listeners.
             return false;
@@ -43,19 +42,19 @@ final class CallerTransaction {
         return EarlierReads.keepsSnapshot(resources());
     }
 
-    static List<Object> resources() {
+    public static List<Object> resources() {
         return new ArrayList<>(TransactionSynchronizationManager.getResourceMap().values());
     }
 
     /** Returns true if the method gets its own connection and entities. Without a transaction, it shares those of open-in-view. */
-    static boolean isSuspendedBy(Method method, Class<?> beanClass) {
+    public static boolean isSuspendedBy(Method method, Class<?> beanClass) {
         TransactionDefinition own = declaredBy(method, beanClass);
         return own != null && TransactionSynchronizationManager.isActualTransactionActive()
                 && (own.getPropagationBehavior() == TransactionDefinition.PROPAGATION_REQUIRES_NEW
                         || own.getPropagationBehavior() == TransactionDefinition.PROPAGATION_NOT_SUPPORTED);
     }
 
-    static @Nullable TransactionDefinition declaredBy(Method method, Class<?> beanClass) {
+    public static @Nullable TransactionDefinition declaredBy(Method method, Class<?> beanClass) {
         return ANNOTATIONS.getTransactionAttribute(method, beanClass);
     }
 
@@ -63,7 +62,7 @@ final class CallerTransaction {
      * Leaves the unlock to an open transaction, and returns what remains to do after the method. The transaction has read data before it
      * acquired the stale names.
      */
-    static Subscription defer(Subscription unlock, LockedWork work, List<String> staleNames) {
+    public static Subscription defer(Subscription unlock, LockedWork work, List<String> staleNames) {
         if (!TransactionSynchronizationManager.isActualTransactionActive()
                 || !TransactionSynchronizationManager.isSynchronizationActive()) {
             return unlock;
@@ -76,7 +75,7 @@ final class CallerTransaction {
     }
 
     /** Throws if the transaction must not commit. */
-    static void checkLocks() {
+    public static void checkLocks() {
         if (TransactionSynchronizationManager.isSynchronizationActive()) {
             TransactionSynchronizationManager.getSynchronizations().stream().filter(Unlock.class::isInstance).map(Unlock.class::cast)
                     .forEach(unlock -> unlock.work.check());

@@ -1,4 +1,4 @@
-package io.tenure.lock4j;
+package io.tenure.internal.spring;
 
 import io.tenure.Tenure;
 import io.tenure.internal.runtime.StopsWork;
@@ -8,19 +8,15 @@ import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
 import org.springframework.context.event.ContextClosedEvent;
 
-/**
- * When the application closes, stops leader loops, and waits for them and for annotated methods before Spring destroys any bean.
- *
- * <p>The starter has the same class, but needs Java 17.
- */
-final class WorkStopper implements SmartLifecycle, ApplicationListener<ContextClosedEvent> {
+/** When the application closes, stops leader loops, and waits for them and for annotated methods before Spring destroys any bean. */
+public final class WorkStopper implements SmartLifecycle, ApplicationListener<ContextClosedEvent> {
     /** After web servers and executors, which wait for their own work, and before connection factories, which have phase 0 or less. */
     private static final int PHASE = 1;
 
     private final ConfigurableApplicationContext context;
     private volatile boolean isClosing;
 
-    WorkStopper(ConfigurableApplicationContext context) {
+    public WorkStopper(ConfigurableApplicationContext context) {
         this.context = context;
     }
 
