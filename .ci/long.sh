@@ -67,9 +67,9 @@ stage_clocks() {
 
 # Checks that the fuzz targets compile, without building or linking them. The normal tests replay their corpora.
 stage_fuzz() {
-	cp Cargo.lock fuzz/Cargo.lock # use the same versions; cargo adds libFuzzer's crate
+	cp Cargo.lock dev/fuzz/Cargo.lock # use the same versions; cargo adds libFuzzer's crate
 	# With this path, the crate does not compile libFuzzer, which a check does not need.
-	CUSTOM_LIBFUZZER_PATH=/nowhere/libfuzzer.a CARGO_TARGET_DIR="$target" cargo check --manifest-path fuzz/Cargo.toml
+	CUSTOM_LIBFUZZER_PATH=/nowhere/libfuzzer.a CARGO_TARGET_DIR="$target" cargo check --manifest-path dev/fuzz/Cargo.toml
 }
 
 # etcd first, then Tenure, with one member and with three.

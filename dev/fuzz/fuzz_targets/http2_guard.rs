@@ -1,0 +1,4 @@
+//! See `TARGETS` in `dev/tenure-fuzz`.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|data: &[u8]| tenure_fuzz::run("http2_guard", data));

@@ -1,4 +1,0 @@
-//! See `TARGETS` in `crates/tenure-fuzz`.
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| tenure_fuzz::run("config_set", data));
