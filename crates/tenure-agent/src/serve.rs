@@ -4,8 +4,8 @@
 //! runs, renews its lease, and answers reads from copies that watches keep up to date.
 //!
 //! ```no_run
-//! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_agent::serve::StartError> {
-//! use tenure_agent::serve::{Agent, Settings};
+//! # async fn demo(client: tenure_client::Client) -> Result<(), crate::serve::StartError> {
+//! use crate::serve::{Agent, Settings};
 //!
 //! let agent = Agent::start(client, Settings::new("/var/lib/tenure-agent")).await?;
 //! println!("listening on {}", agent.urls()[0]);

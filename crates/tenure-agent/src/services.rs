@@ -19,7 +19,7 @@
 //! ```no_run
 //! # async fn demo() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::time::Duration;
-//! use tenure_agent::services::{Check, Service, Services};
+//! use crate::services::{Check, Service, Services};
 //! use tenure_client::{Client, Options};
 //!
 //! let services = Services::new(Client::new(["127.0.0.1:2379"], Options::default())?);

@@ -10,10 +10,10 @@ use tenure_state::command::Command;
 use tenure_state::ids::Nanos;
 
 use crate::Replica;
+use crate::disk::wal::{self, Damage, Header, Scanned};
 use crate::effect::Append;
 use crate::leases::lease_clock::LeaseClock;
 use crate::leases::lease_steps::LeaseEntry;
-use crate::wal::{self, Damage, Header, Scanned};
 
 impl Replica {
     /// Plants a bug.

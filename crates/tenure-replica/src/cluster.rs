@@ -13,4 +13,5 @@ pub(crate) mod log_loss;
 pub(crate) mod membership_acks;
 pub(crate) mod membership_checks;
 pub(crate) mod outages;
+pub(crate) mod pauses;
 pub(crate) mod stalls;

@@ -7,10 +7,10 @@ use tenure_state::ids::Nanos;
 use tenure_state::record::Event;
 use tenure_state::refusal::Refusal;
 
-use crate::commit::{Kind, Running};
 use crate::effect::{Counters, Failure, LATENESS_BOUNDS_MS, Op, TTL_BOUNDS_S};
 use crate::leases::lost_time::LostTime;
 use crate::read::ReadCounts;
+use crate::writes::commit::{Kind, Running};
 
 impl Counters {
     /// Counts an entry, with its events and changes. Returns its kind and whether it succeeded, if etcd has a metric for its duration.

@@ -23,46 +23,33 @@
 //! - A *long read* takes several turns. Each turn has a budget of *looks*: visits to one key or lease.
 //! - The *hub* is the part that serves watches.
 
-mod alarms;
 mod bugs;
-mod cache_waits;
-pub mod checksum;
 mod cluster;
-mod commit;
 mod config;
 mod consensus;
 mod counters;
 mod dates;
+pub mod disk;
 pub mod effect;
 pub mod entry;
 pub mod formats;
-mod forwarding;
 pub mod ids;
 pub mod input;
 mod leases;
 mod listed;
-mod lookahead;
 mod member_names;
 pub mod membership;
-pub mod merge;
 pub mod message;
 mod name_part;
-mod old_versions;
-mod pauses;
-mod proposals;
 mod read;
 pub mod recover;
-mod replies;
-pub mod row;
-mod slow_checkpoints;
-pub mod snapshot;
+mod space;
 pub mod space_limit;
 mod start;
 pub mod timeline;
 mod turn;
-mod values;
-pub mod wal;
 pub mod watch;
+mod writes;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -74,8 +61,6 @@ use tenure_state::command::{Alarm, Write};
 use tenure_state::ids::{MemberId, Nanos, Revision};
 use tenure_state::refusal::Refusal;
 
-use crate::alarms::Alarms;
-use crate::cache_waits::CacheWaits;
 use crate::cluster::catch_up::CatchUp;
 use crate::cluster::disk_lag::DiskLag;
 use crate::cluster::divergence::{self, Divergence};
@@ -87,31 +72,33 @@ use crate::cluster::liveness::Liveness;
 use crate::cluster::log_loss::LogLoss;
 use crate::cluster::membership_acks::MembershipAcks;
 use crate::cluster::outages::Outages;
+use crate::cluster::pauses::Pauses;
 use crate::cluster::stalls::Stalls;
-use crate::commit::Commits;
 use crate::consensus::{Consensus, Role};
 use crate::dates::Dates;
 use crate::effect::{Answer, Counters, Failure, Halt, Header, Op};
 use crate::formats::Formats;
-use crate::forwarding::Forwarding;
 use crate::ids::Ticket;
 use crate::leases::lease_changes::LeaseWatch;
 use crate::leases::lease_steps::LeaseSteps;
 use crate::leases::renewals::Renewals;
-use crate::lookahead::Lookahead;
 use crate::message::Message;
-use crate::old_versions::OldVersions;
-use crate::pauses::Pauses;
-use crate::proposals::{Proposals, Submitted};
 use crate::read::{Reads, RevisionTimes, Told};
-use crate::replies::Replies;
-use crate::slow_checkpoints::SlowCheckpoints;
+use crate::space::alarms::Alarms;
+use crate::space::scrubs::Scrubs;
+use crate::space::slow_checkpoints::SlowCheckpoints;
+use crate::space::values::Values;
 use crate::space_limit::SpaceLimit;
-use crate::values::Values;
 use crate::watch::Hub;
+use crate::writes::cache_waits::CacheWaits;
+use crate::writes::commit::Commits;
+use crate::writes::forwarding::Forwarding;
+use crate::writes::lookahead::Lookahead;
+use crate::writes::proposals::{Proposals, Submitted};
+use crate::writes::replies::Replies;
 
+pub use crate::writes::commit::apply_whole;
 pub use cluster::disk_lag::Lag;
-pub use commit::apply_whole;
 pub use config::Config;
 pub use effect::Effect;
 pub use input::Input;
@@ -142,7 +129,7 @@ pub struct Replica {
     commits: Commits,
     applying: Arc<AtomicU64>,
     lookahead: Option<Lookahead>,
-    old_versions: OldVersions,
+    scrubs: Scrubs,
     alarms: Alarms,
     space_limit: SpaceLimit,
     values: Values,
@@ -213,7 +200,7 @@ impl Replica {
             applying: Arc::default(),
             lookahead: None,
             // The state does not say whether old versions are left. The first entry finds out.
-            old_versions: OldVersions::new(state.compacted().0 > 0),
+            scrubs: Scrubs::new(state.compacted().0 > 0),
             alarms: Alarms::default(),
             space_limit: SpaceLimit::new(&config),
             values: Values::new(&state),
@@ -408,7 +395,7 @@ impl Replica {
         self.reads.restart();
         self.lease_steps.new_role(now);
         self.activate_early(now);
-        self.old_versions.new_role();
+        self.scrubs.new_role();
     }
 
     /// Proposes the alarm that says whether this member's disk or memory is full. Needs a leader, and everything applied that is

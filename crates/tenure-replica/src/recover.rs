@@ -13,11 +13,11 @@ use thiserror::Error;
 
 use crate::Start;
 use crate::bugs::cut_damage;
+use crate::disk::row::{self, Head, Row, RowError, RowKey};
+use crate::disk::wal::{self, Body, Header, HeaderError, Origin, Restart, Settings, Tail};
 use crate::effect::HardState;
 use crate::entry::{LogEntry, Proposal};
 use crate::membership::{self, Membership};
-use crate::row::{self, Head, Row, RowError, RowKey};
-use crate::wal::{self, Body, Header, HeaderError, Origin, Restart, Settings, Tail};
 
 /// The last part of errors about directories on which no server starts: what to do about it.
 pub const WAY_OUT: &str = "The server does not start with this directory, because acknowledged writes may be missing. \

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use sha1::{Digest, Sha1};
-use tenure_replica::wal::Origin;
+use tenure_replica::disk::wal::Origin;
 use tenure_state::ids::MemberId;
 use tenure_state::members::Member;
 use tenure_storage::{Fresh, Layout};

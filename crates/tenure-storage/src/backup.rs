@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use tenure_replica::disk::row::{self, Head, RowKey};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::Checkpoint;
 use tenure_replica::membership::Membership;
-use tenure_replica::row::{self, Head, RowKey};
-use tenure_replica::wal::Origin;
 use tenure_state::State;
 use tenure_state::applied::{AuthRow, Change, TimelineHead};
 use tenure_state::command::{ENQUEUE_FORMAT, HISTORY_FORMAT, TIMELINE_FORMAT};

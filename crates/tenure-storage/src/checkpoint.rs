@@ -9,9 +9,9 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tenure_replica::Input;
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::{Append, Checkpoint};
-use tenure_replica::merge::MergedCheckpoint;
-use tenure_replica::wal::Origin;
 use tenure_state::Departed;
 use tenure_state::applied::Change;
 

@@ -22,8 +22,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::recover::{CHECKPOINT_FILE, WAY_OUT};
-use tenure_replica::wal::Origin;
 use thiserror::Error;
 
 use crate::dir::Dir;

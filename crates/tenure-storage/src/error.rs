@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::recover::RecoverError;
-use tenure_replica::wal::Origin;
 use tenure_state::members::Member;
 use thiserror::Error;
 

@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::Checkpoint;
-use tenure_replica::merge::MergedCheckpoint;
-use tenure_replica::wal::Origin;
 
 pub use crate::backup::etcd::crafted as etcd;
 use crate::backup::{self, BackupError, Counts, HashCheck, Options, Source, Target};

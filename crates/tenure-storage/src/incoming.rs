@@ -7,11 +7,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use tenure_replica::disk::row::{Head, Row};
+use tenure_replica::disk::snapshot::{Reader, SnapshotError};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::input::Snapshot;
 use tenure_replica::recover::{FileOffset, Loaded, RecoverError, RowReader, read_row};
-use tenure_replica::row::{Head, Row};
-use tenure_replica::snapshot::{Reader, SnapshotError};
-use tenure_replica::wal::Origin;
 use tenure_state::State;
 use thiserror::Error;
 

@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use tenure_replica::disk::row::Row;
+use tenure_replica::disk::wal::{HEADER_BYTES, Header, Origin};
 use tenure_replica::recover::{CHECKPOINT_FILE, FileOffset, read_row};
-use tenure_replica::row::Row;
-use tenure_replica::wal::{HEADER_BYTES, Header, Origin};
 use thiserror::Error;
 
 use crate::datadir::DirError;

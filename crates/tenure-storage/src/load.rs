@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::thread;
 
 use crossbeam_channel::Sender;
+use tenure_replica::disk::row::Row;
 use tenure_replica::recover::{
     self, CHECKPOINT_FILE, FileOffset, Loaded, Log, LogReader, RecoverError, Recovered, RowReader,
 };
-use tenure_replica::row::Row;
 use tenure_state::record::Record;
 
 use crate::datadir::{DataDir, DirIdentity};

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use tenure_mailbox::{Nothing, Receiver, Sender, mailbox};
 use tenure_replica::Input;
+use tenure_replica::disk::wal::{Restart, WalOp, Writer};
 use tenure_replica::effect::{Append, HardState};
-use tenure_replica::wal::{Restart, WalOp, Writer};
 
 use crate::datadir::{DataDir, DirError};
 use crate::dir::Dir;

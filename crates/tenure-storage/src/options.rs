@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tenure_replica::Input;
-use tenure_replica::wal::Origin;
+use tenure_replica::disk::wal::Origin;
 use tenure_state::members::Member;
 
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
-//! Finds the segments of the log. Their content is described in [`tenure_replica::wal`].
+//! Finds the segments of the log. Their content is described in [`tenure_replica::disk::wal`].
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use tenure_replica::disk::wal::HEADER_BYTES;
 use tenure_replica::recover::SegmentFile;
-use tenure_replica::wal::HEADER_BYTES;
 
 pub(crate) fn path(log: &Path, number: u64) -> PathBuf {
     log.join(name(number))

@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use tenure_replica::disk::wal::Settings;
 use tenure_replica::effect::{Append, Checkpoint, HardState};
 use tenure_replica::ids::Fetcher;
 use tenure_replica::input::{Input, Snapshot};
 use tenure_replica::recover::Recovered;
-use tenure_replica::wal::Settings;
 use tenure_state::Departed;
 use tenure_state::record::Record;
 use thiserror::Error;

@@ -16,10 +16,10 @@ use std::sync::{Arc, Once, RwLock, RwLockReadGuard};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, EnvOpenOptions, MdbError, WithoutTls};
 use rustix::process::{Resource, getrlimit};
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::row::RowKey;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::Checkpoint;
-use tenure_replica::merge::MergedCheckpoint;
-use tenure_replica::row::RowKey;
-use tenure_replica::wal::Origin;
 use tenure_state::members::Member;
 use thiserror::Error;
 

@@ -11,7 +11,7 @@ use std::io;
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tenure_replica::row::{self, Row, RowKey};
+use tenure_replica::disk::row::{self, Row, RowKey};
 use tenure_state::Departed;
 use tenure_state::record::Record;
 

@@ -6,12 +6,12 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use tempfile::TempDir;
-use tenure_replica::checksum::crc32c;
+use tenure_replica::disk::checksum::crc32c;
+use tenure_replica::disk::row::{self, Head, Row, RowKey};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::Checkpoint;
 use tenure_replica::membership::Membership;
 use tenure_replica::recover::{FileOffset, RowReader};
-use tenure_replica::row::{self, Head, Row, RowKey};
-use tenure_replica::wal::Origin;
 use tenure_state::State;
 use tenure_state::applied::{AuthRow, Change, EndCause, EndedLease, LeaseRow, Meta, Progress};
 use tenure_state::command::{

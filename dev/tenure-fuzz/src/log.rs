@@ -1,12 +1,12 @@
 //! Fuzz targets for the write-ahead log: entries, segments and recovery.
 
 use bytes::Bytes;
-use tenure_replica::checksum::crc32c;
+use tenure_replica::disk::checksum::crc32c;
+use tenure_replica::disk::wal::{self, HEADER_BYTES, Header, Origin, Settings};
 use tenure_replica::effect::HardState;
 use tenure_replica::entry::{LogEntry, Proposal};
 use tenure_replica::membership::Membership;
 use tenure_replica::recover::{self, LogReader, RowReader, SegmentFile};
-use tenure_replica::wal::{self, HEADER_BYTES, Header, Origin, Settings};
 use tenure_replica::{Config, Replica};
 use tenure_state::command::{Command, Stamp, Write};
 use tenure_state::ids::{COUNT_MAX, MemberId, Nanos};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use tenure_replica::disk::snapshot::{Reader, SnapshotError, Writer};
 use tenure_replica::recover::{FileOffset, RowReader};
-use tenure_replica::snapshot::{Reader, SnapshotError, Writer};
 use tenure_storage::Fresh;
 use tenure_storage::fuzzing::{self, etcd};
 

@@ -49,7 +49,7 @@ pub(crate) fn identity_file(data: &[u8]) {
     }
     // The same data with a correct checksum.
     let mut sealed = data.to_vec();
-    let crc = tenure_replica::checksum::crc32c(&[data]);
+    let crc = tenure_replica::disk::checksum::crc32c(&[data]);
     sealed.extend_from_slice(format!("crc {crc:08x}\n").as_bytes());
     if let Some(again) = storage::identity(&sealed) {
         assert_eq!(again.as_bytes(), sealed);

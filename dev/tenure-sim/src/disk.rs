@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use tenure_replica::disk::wal::{HEADER_BYTES, Origin, Restart, WalOp};
 use tenure_replica::recover::{
     FileOffset, LogReader, RecoverError, Recovered, RowReader, Segment, SegmentFile, plan,
 };
-use tenure_replica::wal::{HEADER_BYTES, Origin, Restart, WalOp};
 use tenure_state::bugs::Bugs;
 
 use crate::rng::Rng;

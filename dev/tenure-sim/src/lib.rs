@@ -31,9 +31,9 @@ mod world;
 
 use std::collections::BTreeSet;
 
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::Checkpoint;
-use tenure_replica::merge::MergedCheckpoint;
-use tenure_replica::wal::Origin;
 use tenure_replica::watch::WatchConfig;
 use tenure_replica::{Config, formats};
 use tenure_state::applied::{AuthRow, AuthSettings, Change, User};

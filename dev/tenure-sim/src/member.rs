@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::wal::{Settings, WalOp, Writer};
 use tenure_replica::effect::{Append, Effect, HardState};
 use tenure_replica::input::Input;
-use tenure_replica::merge::MergedCheckpoint;
-use tenure_replica::wal::{Settings, WalOp, Writer};
 use tenure_replica::{Config, Replica};
 use tenure_state::bugs::{Bug, Bugs};
 use tenure_state::ids::{MemberId, Nanos, RevisionAt};
@@ -370,8 +370,8 @@ impl Member {
 
 #[cfg(test)]
 mod tests {
+    use tenure_replica::disk::wal::{Origin, Restart};
     use tenure_replica::entry::LogEntry;
-    use tenure_replica::wal::{Origin, Restart};
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! The rows of a checkpoint on a simulated disk.
 
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::row::{self, Head, Row, RowKey};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::input::Snapshot;
-use tenure_replica::merge::MergedCheckpoint;
 use tenure_replica::recover::{FileOffset, RowReader};
-use tenure_replica::row::{self, Head, Row, RowKey};
-use tenure_replica::wal::Origin;
 
 use crate::disk::Rows;
 

@@ -22,7 +22,7 @@ use super::reach::Reach;
 ///
 /// ```
 /// # use std::time::Duration;
-/// # use tenure_agent::services::CheckSpec;
+/// # use crate::services::CheckSpec;
 /// let check = CheckSpec::https(":8443/health")?
 ///     .method("POST".parse()?)
 ///     .header("x-probe".parse()?, "1".parse()?)

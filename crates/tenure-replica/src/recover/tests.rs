@@ -14,10 +14,10 @@ use tenure_state::record::Record;
 use tenure_state::{ARCHIVED_BYTES_MAX, ARCHIVED_MAX, KEPT_BYTES_MAX, KEPT_MAX};
 
 use super::*;
+use crate::disk::merge::MergedCheckpoint;
+use crate::disk::row::{OLDEST_FORMAT, encode_change, encode_format, encode_head, encode_membership};
 use crate::effect::Checkpoint;
 use crate::entry::EntryKind;
-use crate::merge::MergedCheckpoint;
-use crate::row::{OLDEST_FORMAT, encode_change, encode_format, encode_head, encode_membership};
 
 const ORIGIN: Origin = Origin { cluster: 1, member: 2 };
 const FILE: &str = "rows";

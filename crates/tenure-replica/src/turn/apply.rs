@@ -8,15 +8,15 @@ use tenure_state::ids::Nanos;
 use tenure_state::ids::Revision;
 use tenure_state::refusal::Refusal;
 
-use crate::cache_waits::{Awaited, Response};
-use crate::commit::{Kind, Outcome, Running};
 use crate::effect::{Answer, Checkpoint, Effect, Failure, Halt};
 use crate::entry::Reconfig;
 use crate::ids::ProposalId;
-use crate::lookahead::Lookahead;
 use crate::membership::others;
 use crate::message::Message;
-use crate::proposals::Pending;
+use crate::writes::cache_waits::{Awaited, Response};
+use crate::writes::commit::{Kind, Outcome, Running};
+use crate::writes::lookahead::Lookahead;
+use crate::writes::proposals::Pending;
 use crate::{Replica, watch};
 
 /// What was true right after an entry. The state may be further by now.
@@ -96,7 +96,7 @@ impl Replica {
             }));
         }
         // After the rows that must be in it.
-        if self.old_versions.take_flush() || outcome.has_jump {
+        if self.scrubs.take_flush() || outcome.has_jump {
             self.effects.push(Effect::FlushCheckpoint);
         }
     }
@@ -167,8 +167,8 @@ impl Replica {
             (Kind::Jump { unix_ms }, _) if revision > running.before => {
                 self.revision_jumped(running.before, revision, unix_ms);
             }
-            (Kind::Compact, Ok(_)) => self.old_versions.compacted(),
-            (Kind::Scrub, Ok(Reply::Scrub { more })) => self.old_versions.applied(*more, running.index),
+            (Kind::Compact, Ok(_)) => self.scrubs.compacted(),
+            (Kind::Scrub, Ok(Reply::Scrub { more })) => self.scrubs.applied(*more, running.index),
             (Kind::Alarm, _) => self.alarm_applied(),
             (Kind::Nothing, _) if running.origin != ProposalId::default() => {
                 for (ticket, answer) in self.membership_acks.sealed(running.index) {
@@ -191,7 +191,7 @@ impl Replica {
         if waits_for_alarm {
             self.alarms.wait(ticket);
         } else if physical && reply.is_ok() {
-            self.old_versions.wait(ticket, reply);
+            self.scrubs.wait(ticket, reply);
         } else {
             let answer = reply.map(Answer::Applied).map_err(Failure::from);
             if !awaited.is_empty() {

@@ -32,7 +32,7 @@ impl Replica {
                  tokens may be lower than earlier ones; check the clocks of all members"
             );
         }
-        self.old_versions.compacted();
+        self.scrubs.compacted();
         if self.state.compacted() >= to {
             self.hub.history_lost(to);
         }

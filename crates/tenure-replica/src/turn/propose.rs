@@ -11,8 +11,8 @@ use crate::ids::ProposalId;
 use crate::leases::lease_steps::LeaseEntry;
 use crate::leases::renewal_delay::Delay;
 use crate::message::{Message, Why};
-use crate::proposals::Taken;
-use crate::{Replica, cluster::membership_checks, forwarding, old_versions};
+use crate::writes::proposals::Taken;
+use crate::{Replica, cluster::membership_checks, space::scrubs as old_versions, writes::forwarding};
 
 impl Replica {
     /// Proposes lease entries first, then the replica's own commands, then the writes of clients.
@@ -26,9 +26,9 @@ impl Replica {
         self.report_leadership(now);
         self.propose_lease_entries(now);
         let Some(clock) = self.lease_steps.clock().filter(|_| !self.stalls.is_leaving()) else { return };
-        if self.old_versions.needs_entry() && !self.reads.pins(self.state.compacted(), now) {
+        if self.scrubs.needs_entry() && !self.reads.pins(self.state.compacted(), now) {
             let accepted = self.propose_command(now, Command::Scrub { limit: old_versions::ENTRY_LIMIT });
-            self.old_versions.proposed(accepted);
+            self.scrubs.proposed(accepted);
         }
         if self.membership_acks.needs_seal() && self.propose_command(now, Command::Nothing) {
             self.membership_acks.seal_proposed();

@@ -14,10 +14,10 @@ use crate::input::{ClientTimeout, Consistency, Read, Snapshot};
 use crate::leases::renewal_delay::{self, Delay};
 use crate::membership::others;
 use crate::message::{Message, Raft, RaftKind, Why};
-use crate::proposals::Submitted;
 use crate::read::Asked;
-use crate::values::Values;
-use crate::{Input, Lag, Replica, forwarding, watch};
+use crate::space::values::Values;
+use crate::writes::proposals::Submitted;
+use crate::{Input, Lag, Replica, watch, writes::forwarding};
 
 impl Replica {
     pub(crate) fn receive(&mut self, now: Nanos, input: Input) {
@@ -199,7 +199,7 @@ impl Replica {
             self.space_limit.checkpointed(applied);
             self.cut_log(applied);
         }
-        for (ticket, reply) in self.old_versions.checkpointed(self.checkpointed) {
+        for (ticket, reply) in self.scrubs.checkpointed(self.checkpointed) {
             self.answer(ticket, reply.map(Answer::Applied).map_err(Failure::from));
         }
     }
@@ -395,7 +395,7 @@ impl Replica {
         self.tell_watchers(outputs);
         // The snapshot may contain what clients wait for, or not.
         self.give_up_unknown();
-        for ticket in self.old_versions.restart(self.state.compacted().0 > 0) {
+        for ticket in self.scrubs.restart(self.state.compacted().0 > 0) {
             self.answer(ticket, Err(Failure::LeaderChanged));
         }
         self.renewals.requeue_all();

@@ -27,7 +27,7 @@ impl Replica {
         if work || self.turn_again || self.consensus.has_ready() {
             return now;
         }
-        let old_versions = self.old_versions.needs_entry() && self.lease_steps.is_active();
+        let old_versions = self.scrubs.needs_entry() && self.lease_steps.is_active();
         if old_versions && !self.reads.pins(self.state.compacted(), now) {
             return now;
         }

@@ -156,7 +156,7 @@ impl Replica {
         self.proposals.give_up_unknown(|ticket| unknown.push(ticket));
         // These wait for an entry that only a leader proposes.
         unknown.extend(self.membership_acks.give_up());
-        unknown.extend(self.old_versions.give_up());
+        unknown.extend(self.scrubs.give_up());
         self.renewals.expire(Nanos::MAX, |ticket| unsent.push(ticket));
         self.with_reads(|reads, _, out| reads.expire(Nanos::MAX, Failure::NoLeader, out));
         self.fail(unsent, Failure::NoLeader);

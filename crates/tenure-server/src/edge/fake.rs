@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tenure_mailbox::mailbox;
 use tenure_replica::Input;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::{Answer, AuthAnswer, Failure, Header};
 use tenure_replica::input::{AuthRead, Read};
-use tenure_replica::wal::Origin;
 use tenure_state::ids::{MemberId, Nanos, Revision};
 use tenure_state::members::Member;
 use tenure_storage::{Fresh, Storage, StorageOptions, Timings};

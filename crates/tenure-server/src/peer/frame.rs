@@ -5,7 +5,7 @@
 //! come between its pieces.
 
 use bytes::{Buf, Bytes, BytesMut};
-use tenure_replica::checksum::crc32c;
+use tenure_replica::disk::checksum::crc32c;
 use thiserror::Error;
 
 const HEAD_BYTES: usize = 8;

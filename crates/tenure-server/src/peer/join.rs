@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use tenure_replica::Start;
-use tenure_replica::wal::Origin;
+use tenure_replica::disk::wal::Origin;
 use tenure_state::members::Member;
 use tenure_storage::Fresh;
 

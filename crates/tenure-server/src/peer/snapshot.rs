@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use tenure_proto::peer as pb;
 use tenure_replica::Input;
-use tenure_replica::snapshot::Writer;
+use tenure_replica::disk::snapshot::Writer;
 use tenure_state::ids::MemberId;
 use tenure_storage::{SnapshotError, StopSignal, Storage, StoreError};
 use tokio::io::AsyncWrite;

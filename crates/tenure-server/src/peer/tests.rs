@@ -88,7 +88,7 @@ struct Node {
 
 /// For members that receive no snapshots.
 fn nowhere() -> Arc<Incoming> {
-    let origin = tenure_replica::wal::Origin { cluster: CLUSTER, member: 0 };
+    let origin = tenure_replica::disk::wal::Origin { cluster: CLUSTER, member: 0 };
     let deleted = tenure_storage::Dir::open(tempfile::tempdir().unwrap().path()).unwrap();
     Incoming::new(&deleted, 1 << 26, true, origin).unwrap()
 }

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use tenure_replica::disk::snapshot::SnapshotError;
 use tenure_replica::recover::RecoverError;
-use tenure_replica::snapshot::SnapshotError;
 use tenure_state::LoadError;
 use thiserror::Error;
 

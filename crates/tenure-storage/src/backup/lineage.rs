@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use tenure_replica::row::{self, Head, Row, RowKey};
-use tenure_replica::snapshot::{Reader, SnapshotError};
+use tenure_replica::disk::row::{self, Head, Row, RowKey};
+use tenure_replica::disk::snapshot::{Reader, SnapshotError};
 use tenure_state::applied::Meta;
 use tenure_state::ids::{Revision, RevisionAt};
 

@@ -1,16 +1,16 @@
 //! Reads Tenure's own backups, which `tenure snapshot save` or etcdctl wrote.
 //!
 //! ```text
-//! backup = a snapshot (see tenure_replica::snapshot) | its SHA-256
+//! backup = a snapshot (see tenure_replica::disk::snapshot) | its SHA-256
 //! ```
 
 use std::path::Path;
 
 use sha2::{Digest, Sha256};
+use tenure_replica::disk::row::Row;
+use tenure_replica::disk::snapshot::{BLOCK_BYTES, Reader, SnapshotError};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::recover::{FileOffset, Loaded, RecoverError, RowReader, read_row};
-use tenure_replica::row::Row;
-use tenure_replica::snapshot::{BLOCK_BYTES, Reader, SnapshotError};
-use tenure_replica::wal::Origin;
 
 use super::error::BackupError;
 use super::input::HASH_BYTES;

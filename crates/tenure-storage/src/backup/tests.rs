@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
+use tenure_replica::disk::snapshot::Writer;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::HardState;
 use tenure_replica::recover::Recovered;
-use tenure_replica::snapshot::Writer;
-use tenure_replica::wal::Origin;
 use tenure_state::FIRST_POSITION;
 use tenure_state::applied::{
     AuthRow, AuthSettings, Change, EndCause, EndedLease, LeaseRow, Meta, Receipt, User,

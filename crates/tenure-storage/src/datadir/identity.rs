@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use tenure_replica::checksum::crc32c;
-use tenure_replica::wal::Origin;
+use tenure_replica::disk::checksum::crc32c;
+use tenure_replica::disk::wal::Origin;
 
 use super::{DirError, io_error};
 

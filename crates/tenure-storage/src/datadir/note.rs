@@ -3,7 +3,7 @@
 
 use std::io::{self, Write as _};
 
-use tenure_replica::checksum::crc32c;
+use tenure_replica::disk::checksum::crc32c;
 
 use super::{DirError, io_error};
 use crate::dir::Dir;

@@ -1,6 +1,6 @@
 //! Opens data directories, and refuses others.
 
-use tenure_replica::checksum::crc32c;
+use tenure_replica::disk::checksum::crc32c;
 use tenure_testenv::skip;
 
 use super::*;

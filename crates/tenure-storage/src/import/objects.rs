@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Read};
 
 use serde_json::error::Category;
-use tenure_replica::snapshot::VALUE_BYTES_MAX;
+use tenure_replica::disk::snapshot::VALUE_BYTES_MAX;
 
 use super::ImportError;
 use crate::export_format::Line;

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
-use tenure_replica::wal::Origin;
+use tenure_replica::disk::wal::Origin;
 use tenure_state::command::{LeaseDetails, LeaseTerms};
 use tenure_state::ids::MemberId;
 use tenure_state::members::Member;

@@ -6,11 +6,11 @@ use std::io;
 use std::path::Path;
 
 use serde::Serialize;
+use tenure_replica::disk::row::Row;
+use tenure_replica::disk::wal;
 use tenure_replica::recover::{
     self, CHECKPOINT_FILE, FileOffset, LogReader, RecoverError, RowReader, read_row,
 };
-use tenure_replica::row::Row;
-use tenure_replica::wal;
 
 use super::{BadEntry, EXIT_DAMAGED, InspectError, guess_origin};
 use crate::datadir::{DataDir, DirError};

@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tenure_replica::disk::row::Row;
 use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
 use tenure_replica::recover::{self, CHECKPOINT_FILE, FileOffset, LogReader, read_row};
-use tenure_replica::row::Row;
 use tenure_state::State;
 use tenure_state::applied::{LeaseRow, Meta, Role, User};
 use tenure_state::command::{Command, Entry};

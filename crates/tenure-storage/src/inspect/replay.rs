@@ -6,9 +6,9 @@ use std::io;
 use std::path::Path;
 
 use serde::Serialize;
+use tenure_replica::disk::wal::{self, Body};
 use tenure_replica::recover::{self, LogReader};
-use tenure_replica::wal::{self, Body};
-use tenure_replica::{entry, row};
+use tenure_replica::{disk::row, entry};
 
 use super::export::read_log;
 use super::{Finding, InspectError, guess_origin};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::{Append, Checkpoint, HardState};
 use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
 use tenure_replica::membership::Membership;
-use tenure_replica::wal::Origin;
 use tenure_state::applied::{Change, Progress};
 use tenure_state::command::{Access, AuthChange, Entry, PasswordHash, Put, PutLease, Stamp, Write};
 use tenure_state::ids::{LeaseId, MemberId, Nanos};

@@ -7,12 +7,12 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 use tenure_replica::Input;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::HardState;
 use tenure_replica::entry::{EntryKind, LogEntry, Proposal};
 use tenure_replica::ids::Ticket;
 use tenure_replica::membership::Membership;
 use tenure_replica::recover::{CHECKPOINT_FILE, RecoverError};
-use tenure_replica::wal::Origin;
 use tenure_state::applied::{AuthSettings, Change, LeaseRow, Meta, Progress as Applying};
 use tenure_state::auth::ROOT;
 use tenure_state::command::{Alarm, AlarmAction, AuthChange, LeaseTerms, MemberChange, Stamp, Write};
@@ -991,7 +991,7 @@ fn a_damaged_log_is_refused_by_name() {
     assert!(assert_refused(dir.path(), "log/0000000000000001.wal").contains("truncated"));
     let mut newer = sound.clone();
     newer[8] = 9;
-    let crc = tenure_replica::checksum::crc32c(&[&newer[..80]]);
+    let crc = tenure_replica::disk::checksum::crc32c(&[&newer[..80]]);
     newer[80..84].copy_from_slice(&crc.to_le_bytes());
     std::fs::write(&path, &newer).expect("it can be written");
     let error = open_with(dir.path(), &options()).map(|_| ()).expect_err("it is too new");

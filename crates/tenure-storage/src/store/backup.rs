@@ -1,7 +1,7 @@
 //! The rows of a backup. They omit the receipts, ended leases and events, which a restored cluster does not need, and have the history ID
 //! in a [`Label`]. So a backup needs no newer format, and the backup jobs of older versions can still verify it.
 
-use tenure_replica::row::{self, Row, RowKey};
+use tenure_replica::disk::row::{self, Row, RowKey};
 use tenure_state::command::{ENQUEUE_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT};
 
 use super::{Store, StoreError};

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 use heed::PutFlags;
+use tenure_replica::disk::row::{self, Head, RowKey};
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::membership::Membership;
-use tenure_replica::row::{self, Head, RowKey};
-use tenure_replica::wal::Origin;
 
 use super::{Env, FILE, PIECE_BYTES, Store, StoreError, database, open_env, remove_store, store_error};
 use crate::dir::Dir;

@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use tenure_replica::row;
+use tenure_replica::disk::row;
 use tenure_state::applied::Change;
 use tenure_state::record::Record;
 

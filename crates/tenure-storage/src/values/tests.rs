@@ -1,10 +1,10 @@
 use std::cell::Cell;
 use std::os::unix::fs::FileExt as _;
 
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::Checkpoint;
 use tenure_replica::membership::Membership;
-use tenure_replica::merge::MergedCheckpoint;
-use tenure_replica::wal::Origin;
 use tenure_state::State;
 use tenure_state::command::{Command, Entry, Put, PutLease, Write};
 use tenure_state::ids::LeaseId;

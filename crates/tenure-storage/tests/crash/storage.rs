@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tenure_replica::Input;
+use tenure_replica::disk::row::{self, Head, RowKey};
+use tenure_replica::disk::snapshot::Writer;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::{Append, Checkpoint, HardState};
 use tenure_replica::entry::{EntryKind, LogEntry};
 use tenure_replica::membership::Membership;
 use tenure_replica::recover::Recovered;
-use tenure_replica::row::{self, Head, RowKey};
-use tenure_replica::snapshot::Writer;
-use tenure_replica::wal::Origin;
 use tenure_state::applied::{AuthSettings, Change, Meta};
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::members::Member;

@@ -1,6 +1,6 @@
 //! Sends snapshots between members and installs them.
 
-use tenure_replica::wal::Restart;
+use tenure_replica::disk::wal::Restart;
 
 use super::*;
 use crate::disk::Rows;

@@ -12,7 +12,7 @@ impl World {
         let joins = self.living();
         let mut shape = self.shape.clone();
         shape.config.member = MemberId(id);
-        let origin = tenure_replica::wal::Origin { cluster: crate::CLUSTER, member: id };
+        let origin = tenure_replica::disk::wal::Origin { cluster: crate::CLUSTER, member: id };
         let disk = Disk::new(origin, shape.segment_bytes, shape.spare_count);
         let mut member = Member::new(MemberId(id), shape, Clock::new(0, 0), disk, self.rng.fork());
         member.joins = joins;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use tenure_replica::disk::row::{self, Row, RowKey};
 use tenure_replica::effect::WatchBatch;
 use tenure_replica::ids::Fetcher;
-use tenure_replica::row::{self, Row, RowKey};
 use tenure_state::Departed;
 use tenure_state::applied::{Reply, WithRecords};
 use tenure_state::record::Record;

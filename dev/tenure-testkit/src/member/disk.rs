@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use tenure_replica::disk::merge::MergedCheckpoint;
+use tenure_replica::disk::wal::{Origin, Restart, Settings, Writer};
 use tenure_replica::effect::{Append, Checkpoint, HardState};
-use tenure_replica::merge::MergedCheckpoint;
-use tenure_replica::wal::{Origin, Restart, Settings, Writer};
 use tenure_replica::{Input, Start};
 use tenure_server::Config;
 use tenure_server::simulation::SimulatedServer;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tenure_replica::Input;
-use tenure_replica::wal::Origin;
+use tenure_replica::disk::wal::Origin;
 use tenure_sim::disk::Rows;
 use tokio::io::DuplexStream;
 use tokio::sync::{mpsc, watch};

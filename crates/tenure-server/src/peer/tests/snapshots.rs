@@ -1,9 +1,9 @@
 //! Tests of snapshots on real sockets, with another end that disconnects, sends invalid data, or refuses the snapshot.
 
+use tenure_replica::disk::row::{self, Head, RowKey};
+use tenure_replica::disk::snapshot::Writer;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::effect::Checkpoint;
-use tenure_replica::row::{self, Head, RowKey};
-use tenure_replica::snapshot::Writer;
-use tenure_replica::wal::Origin;
 
 use super::*;
 use crate::peer::snapshot::Part;

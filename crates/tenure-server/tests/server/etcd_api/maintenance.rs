@@ -2,8 +2,8 @@
 
 use sha2::{Digest, Sha256};
 use tenure_proto::etcdserverpb as pb;
+use tenure_replica::disk::wal::Origin;
 use tenure_replica::recover::{FileOffset, RowReader};
-use tenure_replica::wal::Origin;
 use tokio_stream::StreamExt;
 use tonic::Code;
 

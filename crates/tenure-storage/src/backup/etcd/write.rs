@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use tenure_replica::row::{self, Row};
+use tenure_replica::disk::row::{self, Row};
 use tenure_state::State;
 use tenure_state::ids::Revision;
 

@@ -1,8 +1,8 @@
 //! Receives and installs snapshots from other members, with a crash at each step.
 
+use tenure_replica::disk::row::RowKey;
+use tenure_replica::disk::snapshot::Writer;
 use tenure_replica::input::Snapshot;
-use tenure_replica::row::RowKey;
-use tenure_replica::snapshot::Writer;
 use tenure_state::State;
 
 use super::*;

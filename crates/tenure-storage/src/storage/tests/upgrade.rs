@@ -1,7 +1,7 @@
 //! An upgrade changes the format of the checkpoint once the log switches to new entries.
 
+use tenure_replica::disk::row::{self, Row};
 use tenure_replica::effect::Effect;
-use tenure_replica::row::{self, Row};
 use tenure_replica::{Config, Replica, formats};
 use tenure_state::applied::{EndCause, EndedLease};
 use tenure_state::command::{AUTH_FORMAT, AuthChange, LEASES_FORMAT, LeaseDetails, NewLease, PasswordHash};

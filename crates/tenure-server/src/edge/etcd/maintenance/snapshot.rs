@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tenure_proto::etcdserverpb as pb;
-use tenure_replica::snapshot::Writer;
+use tenure_replica::disk::snapshot::Writer;
 use tenure_storage::{SnapshotError, StopSignal, Storage, StoreError};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{self, error::TrySendError};

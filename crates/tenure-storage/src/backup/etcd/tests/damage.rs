@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use rustix::fs::{FlockOperation, flock};
-use tenure_replica::wal::Origin;
+use tenure_replica::disk::wal::Origin;
 use tenure_state::ids::MemberId;
 use tenure_state::members::Member;
 

@@ -1,10 +1,10 @@
 //! Turns batches into operations on segment files.
 
+use crate::disk::wal::WalOp;
+use crate::disk::wal::record::{self, BodyRef};
+use crate::disk::wal::segment::{HEADER_BYTES, Header, Origin};
 use crate::effect::{Append, HardState};
 use crate::entry::LogEntry;
-use crate::wal::WalOp;
-use crate::wal::record::{self, BodyRef};
-use crate::wal::segment::{HEADER_BYTES, Header, Origin};
 
 /// The size of the records that each segment repeats after its header.
 const HEAD_RECORDS_BYTES: u64 = 2 * record::FRAME_BYTES as u64 + 8;

@@ -3,8 +3,8 @@
 use tenure_state::ids::COUNT_MAX;
 use thiserror::Error;
 
-use crate::checksum::crc32c;
-use crate::wal::FORMAT;
+use crate::disk::checksum::crc32c;
+use crate::disk::wal::FORMAT;
 
 /// The header has its own sector, so that later writes do not touch it.
 pub const HEADER_BYTES: u64 = 512;

@@ -13,7 +13,7 @@ pub(crate) const ENTRY_LIMIT: u32 = 2000;
 type Waiting = (Ticket, Result<Reply, Refusal>);
 
 #[derive(Default)]
-pub(crate) struct OldVersions {
+pub(crate) struct Scrubs {
     /// Whether there may be old versions to delete.
     left: bool,
     in_flight: bool,
@@ -24,9 +24,9 @@ pub(crate) struct OldVersions {
     flush: bool,
 }
 
-impl OldVersions {
-    pub(crate) fn new(left: bool) -> OldVersions {
-        OldVersions { left, ..OldVersions::default() }
+impl Scrubs {
+    pub(crate) fn new(left: bool) -> Scrubs {
+        Scrubs { left, ..Scrubs::default() }
     }
 
     /// Whether the leader has to propose an entry.
@@ -66,7 +66,7 @@ impl OldVersions {
 
     /// A snapshot replaced the state. Returns the requests whose outcome is unknown.
     pub(crate) fn restart(&mut self, left: bool) -> Vec<Ticket> {
-        let OldVersions { waiting, flushing, .. } = std::mem::replace(self, OldVersions::new(left));
+        let Scrubs { waiting, flushing, .. } = std::mem::replace(self, Scrubs::new(left));
         let flushing = flushing.into_iter().map(|(_, waiting)| waiting);
         waiting.into_iter().chain(flushing).map(|(ticket, _)| ticket).collect()
     }

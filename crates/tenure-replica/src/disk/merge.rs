@@ -13,10 +13,10 @@ use tenure_state::members::Member;
 use tenure_state::record::Record;
 
 use self::leases::MergedLeases;
+use crate::disk::row::{self, Head, KeyBytes, RowKey};
+use crate::disk::wal::Origin;
 use crate::effect::Checkpoint;
 use crate::membership::Membership;
-use crate::row::{self, Head, KeyBytes, RowKey};
-use crate::wal::Origin;
 
 /// Changes to commit in one transaction. Only the last change of each row is kept.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::checksum::crc32c;
+use crate::disk::checksum::crc32c;
 use crate::effect::{Append, HardState};
 use crate::entry::{EntryKind, LogEntry};
 use crate::recover::{Log, LogReader, RecoverError, SegmentFile, plan};
@@ -526,7 +526,7 @@ fn a_newer_format_and_a_strange_file_are_refused_by_name() {
     let mut newer = disk.durable.clone();
     let head = newer.get_mut(&last).expect("it is there");
     head[8] = FORMAT as u8 + 1;
-    let crc = crate::checksum::crc32c(&[&head[..80]]);
+    let crc = crate::disk::checksum::crc32c(&[&head[..80]]);
     head[80..84].copy_from_slice(&crc.to_le_bytes());
     let expected =
         RecoverError::NewerFormat { file: format!("{last}.wal"), found: FORMAT + 1, known: FORMAT };

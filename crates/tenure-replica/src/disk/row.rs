@@ -35,9 +35,9 @@ pub use self::key::{KeyBytes, RowKey};
 use self::lease::{put_cache_prefix, put_ended, put_lease};
 use self::parts::{Content, put_i64, put_text, put_u32, put_u64};
 use self::timeline::{put_event, put_timeline_head};
-use crate::checksum::crc32c;
+use crate::disk::checksum::crc32c;
+use crate::disk::wal::Origin;
 use crate::membership::Membership;
-use crate::wal::Origin;
 
 /// The version of the row format. To name newer versions in errors, all versions must keep the key, the first four bytes and the checksum
 /// of the row that contains the version.

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use tenure_state::ids::COUNT_MAX;
 
-use crate::checksum::crc32c;
+use crate::disk::checksum::crc32c;
+use crate::disk::wal::segment::{HEADER_BYTES, u32_at, u64_at};
 use crate::effect::HardState;
 use crate::entry::{EntryKind, LogEntry};
-use crate::wal::segment::{HEADER_BYTES, u32_at, u64_at};
 
 pub(super) const FRAME_BYTES: usize = 40;
 const CHECKED_BYTES: usize = 32;

@@ -8,9 +8,9 @@
 //! a torn write can lose any of its sectors, not only the last ones. If a record shows that the place was durable, it is damage, and the
 //! member must not start. Without the lost entries, which it had acknowledged, its vote could make the whole cluster lose them.
 
+use crate::disk::wal::record::{self, Bad, Body, Record};
+use crate::disk::wal::segment::{HEADER_BYTES, Header};
 use crate::effect::HardState;
-use crate::wal::record::{self, Bad, Body, Record};
-use crate::wal::segment::{HEADER_BYTES, Header};
 
 /// Damage. The member must not start.
 #[derive(Clone, Debug, PartialEq, Eq)]

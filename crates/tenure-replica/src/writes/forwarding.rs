@@ -7,7 +7,7 @@ use crate::entry;
 use crate::ids::ProposalId;
 use crate::leases::renewals::Renewals;
 use crate::message::{Message, Why};
-use crate::proposals::Proposals;
+use crate::writes::proposals::Proposals;
 
 /// Writes that the leader sent back because it cannot propose them now are sent again after this.
 const RETRY_AFTER: Nanos = Nanos::from_millis(10);
