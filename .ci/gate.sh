@@ -61,7 +61,7 @@ stage_clippy() {
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	# The code for macOS. With `--examples`, the dependencies have the same features as above, and are not checked again.
 	cargo clippy --locked --workspace --lib --bins --examples --features tenure/portable -- -D warnings
-	# The library as other programs build it: without the feature `serve`.
+	# The library as other programs build it: without the features that the program enables.
 	cargo clippy --locked -p tenure-agent -- -D warnings
 }
 

@@ -26,7 +26,7 @@ test('each text has a translation with the same placeholders, and each translati
 });
 
 test('each kind of fact in an explanation has a phrase', () => {
-  const reports = '../../crates/tenure-agent/src/reports/';
+  const reports = '../../crates/tenure-reports/src/';
   const rust = [read(`${reports}explain.rs`), ...files(`${reports}explain/`, '.rs')].join('\n');
   const tables = { Cause: 'CAUSES', Standing: 'STANDINGS', Event: 'EVENTS', Unknown: 'UNKNOWN', Fate: 'FATES', Gap: 'GAPS' };
   const enums = [...rust.matchAll(/serde\(tag = "kind"[^]*?enum (\w+) \{([^]*?)^\}/gm)];
@@ -39,7 +39,7 @@ test('each kind of fact in an explanation has a phrase', () => {
 });
 
 test('each kind of problem has a wording', () => {
-  const kinds = matches(read('../../crates/tenure-agent/src/reports/problems/problem.rs'), /"(\w+)" +(?:Critical|Warning|Notice);/g);
+  const kinds = matches(read('../../crates/tenure-reports/src/problems/problem.rs'), /"(\w+)" +(?:Critical|Warning|Notice);/g);
   assert.deepEqual(matches(read('../src/pages/attention.js'), /^ {2}(\w+): (?:\(|of)/gm).sort(), kinds.sort());
 });
 

@@ -8,15 +8,18 @@ use std::{
 };
 
 /// The extension that is added to the name of a file while it is written.
-pub(crate) const PART: &str = "part";
+#[doc(hidden)]
+pub const PART: &str = "part";
 
 /// Creates or replaces a file, and fsyncs it. Only its owner can read it, because it may contain secrets.
-pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+#[doc(hidden)]
+pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     replace_with(path, |file| file.write_all(content))
 }
 
 /// Like [`replace`], for content that is written in pieces.
-pub(crate) fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+#[doc(hidden)]
+pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let mut part = path.as_os_str().to_owned();
     part.push(format!(".{PART}"));
     let mut file = create_private(part.as_ref())?;
@@ -26,12 +29,14 @@ pub(crate) fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Res
     sync_parent(path)
 }
 
-pub(crate) fn create_private(path: &Path) -> io::Result<File> {
+#[doc(hidden)]
+pub fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
 
 /// Makes it durable that a file was renamed or deleted.
-pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
+#[doc(hidden)]
+pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }

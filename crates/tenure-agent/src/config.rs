@@ -43,7 +43,8 @@ mod expiry;
 pub mod files;
 mod history;
 pub mod items;
-pub(crate) mod keys;
+#[doc(hidden)]
+pub mod keys;
 mod last_change;
 mod list;
 mod order;
@@ -69,8 +70,8 @@ pub use overrides::Expired;
 pub use permissions::key_ranges;
 pub use reader::{Latest, Reader};
 
-#[cfg(feature = "serve")]
-pub(crate) use self::{complete::Created, expiry::Expiry};
+#[doc(hidden)]
+pub use self::{complete::Created, expiry::Expiry};
 use self::{
     complete::parse,
     document::stored_order,

@@ -66,10 +66,12 @@ mod clock;
 mod entry;
 mod error;
 mod job;
-pub(crate) mod keys;
+#[doc(hidden)]
+pub mod keys;
 mod listing;
 mod notice;
-pub(crate) mod overview;
+#[doc(hidden)]
+pub mod overview;
 mod recent;
 mod removal;
 mod run;
@@ -85,10 +87,12 @@ pub use notice::JobNotice;
 pub use removal::remove;
 pub use run::{Record, Run, Stop};
 pub use schedule::{Schedule, ScheduleError};
-pub(crate) use status::status_page;
+#[doc(hidden)]
+pub use status::status_page;
 pub use status::{Gap, Status, status, statuses};
 
-pub(crate) use clock::local_ms;
+#[doc(hidden)]
+pub use clock::local_ms;
 
 use std::time::Duration;
 

@@ -7,21 +7,15 @@
 //! | publish or follow the configuration of an application | [`config::ConfigSet`] |
 //! | run a job on a schedule, once in the whole cluster | [`cron::Job`] |
 //! | store the sessions of a website | [`web_session::WebSessions`] |
-//! | show leases, locks and members as the commands do | [`reports`], [`view`] |
 //!
-//! The feature `serve` adds the server of `tenure agent`, which offers them over HTTP and DNS.
+//! `tenure agent` offers the same over HTTP and DNS. Items that are hidden from these docs exist only for it and for the commands, and can
+//! change at any time.
 
-mod atomic_file;
+#[doc(hidden)]
+pub mod atomic_file;
 pub mod config;
 pub mod cron;
-mod names;
-#[cfg(feature = "serve")]
-mod os;
-pub mod reports;
-#[cfg(feature = "serve")]
-pub mod serve;
+#[doc(hidden)]
+pub mod names;
 pub mod services;
-#[cfg(test)]
-mod tests;
-pub mod view;
 pub mod web_session;

@@ -37,26 +37,28 @@
 //! # Ok(()) }
 //! ```
 
-#[cfg(feature = "serve")]
-pub(crate) mod abandoned;
 mod address;
-mod changes;
+#[doc(hidden)]
+pub mod changes;
 mod check;
-mod check_state;
-#[cfg(feature = "serve")]
-pub(crate) mod external;
+#[doc(hidden)]
+pub mod check_state;
 mod gate;
-mod health;
-mod instance;
+#[doc(hidden)]
+pub mod health;
+#[doc(hidden)]
+pub mod instance;
 mod key_poll;
-mod late;
-mod lease;
+#[doc(hidden)]
+pub mod late;
+#[doc(hidden)]
+pub mod lease;
 mod listing;
-pub(crate) mod node;
-#[cfg(feature = "serve")]
-pub(crate) mod node_leases;
+#[doc(hidden)]
+pub mod node;
 mod notation;
-mod outcome;
+#[doc(hidden)]
+pub mod outcome;
 mod plan;
 mod probe;
 mod reach;
@@ -65,13 +67,11 @@ mod registration;
 mod removal;
 mod rounds;
 mod spec;
-#[cfg(feature = "serve")]
 mod stage_cell;
-#[cfg(feature = "serve")]
-mod state_start;
 mod status;
 mod takeover;
-mod value;
+#[doc(hidden)]
+pub mod value;
 
 use std::{collections::BTreeMap, ffi::OsString, sync::Arc, time::Duration};
 
@@ -80,8 +80,8 @@ use tenure_client::{
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
-#[cfg(feature = "serve")]
-pub(crate) use self::{
+#[doc(hidden)]
+pub use self::{
     changes::{Causes, KeyChanges, Order, Revisions},
     check_state::{CheckState, unpack_checks},
     health::STOPPING,
@@ -91,10 +91,10 @@ pub(crate) use self::{
     removal::Why,
     spec::{Action, HttpRequest, Redirects},
     stage_cell::{StageCell, StageQueue},
-    state_start::{StateStart, state_starts},
     status::Stage,
 };
-pub(crate) use self::{
+#[doc(hidden)]
+pub use self::{
     check_state::CheckStatus,
     listing::list as list_instances,
     reach::Reach,
@@ -119,7 +119,8 @@ pub use address::local_address;
 pub use changes::Change;
 pub use check::{Check, Kind, Target};
 pub use instance::{Health, Instance, NameError, Record, State, check_name, endpoint};
-pub(crate) use instance::{INSTANCES, is_cut_off};
+#[doc(hidden)]
+pub use instance::{INSTANCES, is_cut_off};
 pub use listing::{Follower, key_ranges};
 pub use node::node_key_ranges;
 pub use outcome::Level;
@@ -136,7 +137,8 @@ const STALL_WAIT: Duration = Duration::from_millis(500);
 /// The services of a cluster. Use one value per process, so that all its instances share messages for renewals.
 #[derive(Clone)]
 pub struct Services {
-    pub(crate) client: Arc<Client>,
+    #[doc(hidden)]
+    pub client: Arc<Client>,
     group: Arc<LeaseGroup>,
     key_poll: Arc<KeyPoll>,
     rounds: Arc<Semaphore>,
@@ -168,7 +170,8 @@ pub struct Service {
 }
 
 /// A valid instance that is not registered yet.
-pub(crate) struct Prepared {
+#[doc(hidden)]
+pub struct Prepared {
     name: InstanceName,
     service: Service,
     probes: Vec<(Schedule, Option<Probe>)>,
@@ -294,7 +297,8 @@ impl Services {
     }
 
     /// Validates an instance with these checks, which replace those of `service`. A [`Reach`] limits where its check connects.
-    pub(crate) fn prepare<'a>(
+    #[doc(hidden)]
+    pub fn prepare<'a>(
         &self,
         service: Service,
         checks: impl Iterator<Item = (CheckSpec, Option<&'a Arc<Reach>>)>,
@@ -311,7 +315,8 @@ impl Services {
         Ok(Prepared { name, service, probes })
     }
 
-    pub(crate) fn start(&self, prepared: Prepared, start: Start, stage_sink: StageSink) -> Handle {
+    #[doc(hidden)]
+    pub fn start(&self, prepared: Prepared, start: Start, stage_sink: StageSink) -> Handle {
         let Prepared { name, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
             prepared;
         let reports: Box<[_]> = probes.iter().map(|_| watch::Sender::new(None)).collect();
@@ -340,9 +345,7 @@ impl Services {
         Handle {
             name,
             reports,
-            #[cfg(feature = "serve")]
             outcomes: Outcomes(registrar.checks.verdicts.clone()),
-            #[cfg(feature = "serve")]
             checks: registrar.checks.tasks.iter().map(Arc::downgrade).collect(),
             stop,
             task: tokio::spawn(registrar.run(Arc::clone(&self.rounds), stopped)),
@@ -350,20 +353,16 @@ impl Services {
     }
 
     /// Keeps all registrations from sending requests until the result is dropped. Call it before the first one starts.
-    #[cfg(feature = "serve")]
-    pub(crate) fn pause(&self) -> tokio::sync::OwnedSemaphorePermit {
+    #[doc(hidden)]
+    pub fn pause(&self) -> tokio::sync::OwnedSemaphorePermit {
         Arc::clone(&self.rounds)
             .try_acquire_many_owned(ROUNDS_MAX as u32)
             .expect("no registration has started")
     }
 
     /// Runs the checks of a node, and registers nothing. `states` gets the labels with their results, followed by those without a check.
-    #[cfg(feature = "serve")]
-    pub(crate) fn monitor(
-        prepared: Prepared,
-        start: Start,
-        states: watch::Sender<Vec<CheckState>>,
-    ) -> Handle {
+    #[doc(hidden)]
+    pub fn monitor(prepared: Prepared, start: Start, states: watch::Sender<Vec<CheckState>>) -> Handle {
         let Prepared { name, probes, .. } = prepared;
         let reports: Box<[_]> = probes.iter().map(|_| watch::Sender::new(None)).collect();
         let mut checks = Checks::start(probes, &start.outcomes, &start.kept, &reports, start.is_stopping);
@@ -392,8 +391,8 @@ impl Services {
     /// Removes an instance that was detached, and its maintenance. Unlike [`Services::deregister`], it spares a successor.
     ///
     /// If the instance continues in `new_service`, the maintenance moves there.
-    #[cfg(feature = "serve")]
-    pub(crate) async fn retire(
+    #[doc(hidden)]
+    pub async fn retire(
         &self,
         service: &str,
         id: &str,
@@ -427,7 +426,8 @@ impl Services {
         Ok(self.list_with_checks(service).await?.into_iter().map(|one| one.instance).collect())
     }
 
-    pub(crate) async fn list_with_checks(&self, service: Option<&str>) -> Result<Vec<Change>, ServiceError> {
+    #[doc(hidden)]
+    pub async fn list_with_checks(&self, service: Option<&str>) -> Result<Vec<Change>, ServiceError> {
         service.map(check_name).transpose()?;
         Ok(listing::list(&self.client, service).await?)
     }

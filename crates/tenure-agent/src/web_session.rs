@@ -29,7 +29,8 @@
 //! ```
 
 mod cached;
-pub(crate) mod keys;
+#[doc(hidden)]
+pub mod keys;
 mod stored;
 mod token;
 mod touches;
@@ -77,7 +78,6 @@ const READS_PER_TXN: usize = 100;
 
 /// The error of an operation on web sessions.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum WebSessionError {
     /// An argument is outside the limits, for example because the data is too large.
     #[error("{0}")]
@@ -124,7 +124,8 @@ pub struct WebSession {
 
 impl WebSession {
     /// The JSON of the data as it is stored. Unlike [`Content::data`], it has all digits of large numbers.
-    pub(crate) fn stored_data(&self) -> Box<RawValue> {
+    #[doc(hidden)]
+    pub fn stored_data(&self) -> Box<RawValue> {
         #[derive(Deserialize)]
         struct Fields {
             data: Box<RawValue>,
@@ -161,7 +162,8 @@ impl WebSessions {
     }
 
     /// A handle for another namespace that shares the renewals and queues of this one.
-    pub(crate) fn in_namespace(&self, namespace: &str) -> Result<WebSessions, WebSessionError> {
+    #[doc(hidden)]
+    pub fn in_namespace(&self, namespace: &str) -> Result<WebSessions, WebSessionError> {
         Ok(WebSessions { keys: Keys::of(namespace)?, ..self.clone() })
     }
 
@@ -250,7 +252,8 @@ impl WebSessions {
     }
 
     /// Like [`WebSessions::touch`], but an urgent renewal runs in the background.
-    pub(crate) fn touch_without_waiting(&self, session: &WebSession) {
+    #[doc(hidden)]
+    pub fn touch_without_waiting(&self, session: &WebSession) {
         self.touches.touch_without_waiting(session.lease, session.content.idle);
     }
 

@@ -1,8 +1,8 @@
 //! Starts an agent in this process, within the limit for open files.
 
 use anyhow::{Error, Result};
-use tenure_agent::serve::{Agent, Settings, StartError};
 use tenure_client::Client;
+use tenure_daemon::{Agent, Settings, StartError};
 
 use crate::{child, exit::Failure};
 

@@ -1,7 +1,7 @@
 //! Derives warnings and the exit code for commands that ask several endpoints, such as `endpoint health` and `defrag`.
 
 use anyhow::Result;
-use tenure_agent::reports::members::mixed;
+use tenure_reports::members::mixed;
 
 use crate::{
     exit::{self, Failure},

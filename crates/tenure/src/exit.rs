@@ -2,8 +2,8 @@
 
 use std::{fmt, io, os::unix::process::ExitStatusExt, process::ExitStatus};
 
-use tenure_agent::reports::ReportError;
 use tenure_client::{ClientError, Reason};
+use tenure_reports::ReportError;
 use tenure_storage::{backup::BackupError, import::ImportError, inspect::InspectError};
 use tenure_text::escape::shown;
 use tonic::Code;

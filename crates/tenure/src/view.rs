@@ -1,4 +1,4 @@
-//! The JSON and YAML output. The types that the agent's routes share are in [`tenure_agent::view`]. This module adds those that only
+//! The JSON and YAML output. The types that the agent's routes share are in [`tenure_reports::view`]. This module adds those that only
 //! commands print.
 
 mod auth;
@@ -11,7 +11,7 @@ use tenure_client::etcdserverpb::{self as pb, request_op, response_op};
 pub use auth::{AuthChange, AuthStatus, Permission, Role, Roles, User, Users, allowed};
 pub use cluster::{Alarms, Defragmented, Disarmed, HashKv, Health, Members, Start};
 pub use lease::{Grant, Renewal};
-pub use tenure_agent::view::*;
+pub use tenure_reports::view::*;
 
 #[derive(Debug, Serialize)]
 pub struct Txn {

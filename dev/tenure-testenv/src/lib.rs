@@ -3,6 +3,7 @@
 //! Tests may rely on Linux, `sh` and the basic POSIX utilities. They must check for everything else.
 
 mod checked;
+pub mod timeline;
 
 use std::{
     env,

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use serde_json::Value;
-use tenure_agent::serve::{Agent, Listen, Settings};
 use tenure_client::{Client, Login, Options};
+use tenure_daemon::{Agent, Listen, Settings};
 use tokio::sync::Notify;
 
 use self::http::{Events, Pending, Reply, Request};

@@ -55,7 +55,7 @@ pub struct Override {
 }
 
 /// The items that exist only as long as their overrides, each after the name of its set.
-pub(crate) type Created = HashSet<(String, String)>;
+pub type Created = HashSet<(String, String)>;
 
 /// Finds where items come from, without searching all overrides for each; see [`Complete::origins`].
 #[derive(Debug)]

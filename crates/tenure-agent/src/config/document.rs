@@ -13,7 +13,6 @@ const KEEPS_ORDER: u8 = b'\t';
 
 /// Items with their order.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Document {
     pub items: Items,
     pub order: Order,
@@ -73,11 +72,13 @@ impl Document {
         !self.ordered().reorders(&Order::default().apply(&self.items))
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    #[doc(hidden)]
+    pub fn encode(&self) -> Vec<u8> {
         marked(serde_json::to_vec(&self.ordered()).expect("all names are texts"), &self.order)
     }
 
-    pub(crate) fn decode(stored: &[u8]) -> serde_json::Result<Document> {
+    #[doc(hidden)]
+    pub fn decode(stored: &[u8]) -> serde_json::Result<Document> {
         Ok(Document { items: serde_json::from_slice(stored)?, order: stored_order(stored) })
     }
 }

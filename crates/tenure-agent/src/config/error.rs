@@ -4,7 +4,6 @@ use tenure_client::ClientError;
 
 /// The error of an operation on a configuration set.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConfigError {
     /// A name is invalid. `kind` is `set` or `item`.
     #[error("the name of the {kind} {why}: {name:?}")]

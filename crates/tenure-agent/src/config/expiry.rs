@@ -15,11 +15,11 @@ use super::complete::{Complete, Created};
 
 /// A set that has overrides.
 #[derive(Debug, Clone)]
-pub(crate) struct Expiry {
-    pub(crate) complete: Complete,
-    pub(crate) created: Created,
+pub struct Expiry {
+    pub complete: Complete,
+    pub created: Created,
     /// When each lease expires. Overrides without a lease never end.
-    pub(crate) ends: HashMap<LeaseId, Instant>,
+    pub ends: HashMap<LeaseId, Instant>,
 }
 
 impl Expiry {

@@ -22,7 +22,7 @@ pub fn leaves(items: &Items) -> Vec<(Path, &Value)> {
 }
 
 /// Like [`leaves`], but one at a time. All paths together can be hundreds of times larger than the items.
-pub(crate) fn each_leaf(items: &Items) -> impl Iterator<Item = (Path, &Value)> {
+pub fn each_leaf(items: &Items) -> impl Iterator<Item = (Path, &Value)> {
     let mut levels = vec![items.iter()];
     let mut above = Path::new();
     std::iter::from_fn(move || {

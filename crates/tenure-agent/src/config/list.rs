@@ -45,7 +45,8 @@ impl ConfigSet {
     }
 
     /// Up to `limit` sets (0: all) whose names have this prefix, starting with the name `first`.
-    pub(crate) async fn list_from(
+    #[doc(hidden)]
+    pub async fn list_from(
         client: &Client,
         prefix: &str,
         first: &str,
@@ -100,7 +101,8 @@ impl ConfigSet {
     }
 
     /// Up to `limit` deleted sets whose names have this prefix, starting with the name `first`.
-    pub(crate) async fn list_deleted_from(
+    #[doc(hidden)]
+    pub async fn list_deleted_from(
         client: &Client,
         prefix: &str,
         first: &str,

@@ -180,7 +180,8 @@ impl Order {
         self.0.as_ref().and_then(|places| places.get(name)).map_or(&SORTED, |(_, inner)| inner)
     }
 
-    pub(crate) fn of_element(&self, index: usize) -> &Order {
+    #[doc(hidden)]
+    pub fn of_element(&self, index: usize) -> &Order {
         if self.is_kept() { self.within(&index.to_string()) } else { self }
     }
 
@@ -190,7 +191,8 @@ impl Order {
     }
 
     /// The fields of an object, each with the order within it.
-    pub(crate) fn fields<'a>(&'a self, items: &'a Items) -> Vec<(&'a String, &'a Value, &'a Order)> {
+    #[doc(hidden)]
+    pub fn fields<'a>(&'a self, items: &'a Items) -> Vec<(&'a String, &'a Value, &'a Order)> {
         let mut fields: Vec<_> = items.iter().map(|(name, value)| (name, value, self.within(name))).collect();
         if self.is_kept() {
             fields.sort_by_cached_key(|(name, ..)| self.place(name).unwrap_or(usize::MAX));

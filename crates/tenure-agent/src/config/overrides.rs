@@ -21,7 +21,6 @@ const VALUE_BYTES_MAX: usize = 512 * 1024;
 
 /// An override that the cluster has deleted because its time was over.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Expired {
     pub item: String,
     /// The author and the note.

@@ -47,25 +47,31 @@ pub struct Reader {
 pub struct Latest {
     /// The items that apply, including inherited items and overrides.
     pub items: Arc<Items>,
-    pub(crate) order: Order,
+    #[doc(hidden)]
+    pub order: Order,
     /// The revision at which it was read. 0 if it comes from a file.
     pub revision: i64,
     /// When the set itself was last published. 0 if that is unknown, or if it does not exist.
-    pub(crate) mod_revision: i64,
+    #[doc(hidden)]
+    pub mod_revision: i64,
     /// The last revision at which it or a set that it extends has changed. Only a mirror looks up the changes of overrides. Otherwise,
     /// it is `revision` while there are any.
-    pub(crate) changed_at: i64,
+    #[doc(hidden)]
+    pub changed_at: i64,
     /// Since when this may not be the latest version, and why.
     behind: Option<(SystemTime, String)>,
     /// When the cluster last confirmed it, on a clock that cannot be set back.
-    pub(crate) confirmed_at: Instant,
+    #[doc(hidden)]
+    pub confirmed_at: Instant,
     /// `None` if no override has an end.
-    pub(crate) expiry: Option<Arc<Expiry>>,
+    #[doc(hidden)]
+    pub expiry: Option<Arc<Expiry>>,
     /// Whether it comes from the agent's saved copy.
-    #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the agent needs it"))]
-    pub(crate) is_saved: bool,
+    #[doc(hidden)]
+    pub is_saved: bool,
     /// Whether the cluster has refused the user since it was read.
-    pub(crate) is_denied: bool,
+    #[doc(hidden)]
+    pub is_denied: bool,
 }
 
 impl Latest {
@@ -84,19 +90,16 @@ impl Latest {
         }
     }
 
-    #[cfg(feature = "serve")]
-    pub(crate) fn saved(
-        Document { items, order }: Document,
-        mod_revision: i64,
-        confirmed_at: Instant,
-    ) -> Latest {
+    #[doc(hidden)]
+    pub fn saved(Document { items, order }: Document, mod_revision: i64, confirmed_at: Instant) -> Latest {
         let behind = Some((SystemTime::now(), "the cluster has not answered yet".to_owned()));
         let items = Arc::new(items);
         Latest { items, order, mod_revision, behind, confirmed_at, is_saved: true, ..Latest::missing(0) }
     }
 
     /// Ends the overrides whose time is over, if the cluster cannot report that. Returns whether there were any.
-    pub(crate) fn end_overrides(&mut self) -> bool {
+    #[doc(hidden)]
+    pub fn end_overrides(&mut self) -> bool {
         let is_due = self.behind.is_some() && self.has_overdue_override();
         if let Some(expiry) = self.expiry.as_mut().filter(|_| is_due).map(Arc::make_mut) {
             expiry.remove_ended();
@@ -113,7 +116,8 @@ impl Latest {
         self.next_end().is_some_and(|end| end <= Instant::now())
     }
 
-    pub(crate) fn ordered(complete: &Complete, order: Order) -> Latest {
+    #[doc(hidden)]
+    pub fn ordered(complete: &Complete, order: Order) -> Latest {
         Latest { order, ..Latest::from(complete) }
     }
 
@@ -157,8 +161,8 @@ impl Reader {
         self.latest.borrow().clone()
     }
 
-    #[cfg(feature = "serve")]
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Latest> {
+    #[doc(hidden)]
+    pub fn subscribe(&self) -> watch::Receiver<Latest> {
         self.latest.clone()
     }
 
@@ -207,8 +211,8 @@ impl ConfigSet {
     }
 
     /// Follows the set exactly: also while it does not exist, and when it is published without an effect on the items.
-    #[cfg(feature = "serve")]
-    pub(crate) async fn mirror(&self) -> Result<Reader, ConfigError> {
+    #[doc(hidden)]
+    pub async fn mirror(&self) -> Result<Reader, ConfigError> {
         let mut last_change = LastChange::default();
         let latest = match Complete::read_with_created(&self.client, vec![self.name.clone()]).await {
             Ok((complete, order, created)) => {
@@ -223,8 +227,8 @@ impl ConfigSet {
     }
 
     /// Like [`ConfigSet::mirror`], but it starts with this version, and needs no answer.
-    #[cfg(feature = "serve")]
-    pub(crate) fn mirror_from(&self, latest: Latest) -> Reader {
+    #[doc(hidden)]
+    pub fn mirror_from(&self, latest: Latest) -> Reader {
         self.start_following(latest, None, Some(LastChange::default()))
     }
 

@@ -4,7 +4,6 @@ use tenure_client::ClientError;
 
 /// The error of an operation on a scheduled job.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CronError {
     /// The name of the job is invalid.
     #[error("the name of the job {why}: {name:?}")]

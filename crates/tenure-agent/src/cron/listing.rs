@@ -92,7 +92,8 @@ impl Listed {
 
 impl Listing {
     /// The run of a job before this one.
-    pub(crate) async fn previous(&self, client: &Client, job: &str) -> Result<Option<Listing>, CronError> {
+    #[doc(hidden)]
+    pub async fn previous(&self, client: &Client, job: &str) -> Result<Option<Listing>, CronError> {
         let earlier = KeyRange::between(runs_prefix(job), run_key(job, self.record.scheduled));
         let last = Get::new(earlier).sort(SortTarget::Key, SortOrder::Descend).limit(1);
         let Some(kv) = client.get(last).await?.kvs.pop() else { return Ok(None) };

@@ -60,7 +60,7 @@ pub async fn statuses(client: &Client) -> Result<Vec<Status>, CronError> {
 }
 
 /// The status of up to `limit` jobs whose names have this prefix, starting with the name `first`. Also returns the next name.
-pub(crate) async fn status_page(
+pub async fn status_page(
     client: &Client,
     prefix: &str,
     first: &str,

@@ -19,25 +19,27 @@ use super::{
 
 /// An instance that is new, different or gone; see [`Follower::changes`](super::Follower::changes).
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Change {
     /// The new state of the instance, or its last reported state if it was removed.
     pub instance: Instance,
     pub is_removed: bool,
     /// The field `checks` of its value. Only the agent asks for it.
-    pub(crate) checks: Option<Vec<CheckState>>,
+    #[doc(hidden)]
+    pub checks: Option<Vec<CheckState>>,
     /// Only the agent asks for them.
-    pub(crate) revisions: Revisions,
+    #[doc(hidden)]
+    pub revisions: Revisions,
 }
 
-#[cfg(feature = "serve")]
 impl Change {
-    pub(crate) fn removal(instance: Instance) -> Change {
+    #[doc(hidden)]
+    pub fn removal(instance: Instance) -> Change {
         Change { instance, is_removed: true, checks: None, revisions: Revisions::default() }
     }
 
     /// An instance whose record has the health of the worst of these checks.
-    pub(crate) fn checked(mut instance: Instance, checks: Vec<CheckState>) -> Change {
+    #[doc(hidden)]
+    pub fn checked(mut instance: Instance, checks: Vec<CheckState>) -> Change {
         let worst = checks.iter().rev().max_by_key(|check| check.status).cloned().unwrap_or_default();
         (instance.record.health, instance.record.output) =
             super::outcome::Outcome::new(worst.status.into(), &worst.output).encode();
@@ -47,27 +49,27 @@ impl Change {
 
 /// When the key of an instance was created and last written. Both are 0 if that is unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Revisions {
-    pub(crate) create: i64,
-    pub(crate) modify: i64,
+pub struct Revisions {
+    pub create: i64,
+    pub modify: i64,
 }
 
 /// What has happened in the cluster, even if it has changed no instance. The agent computes its indexes from this.
 #[derive(Default)]
-pub(crate) struct Causes {
-    pub(crate) instances: KeyChanges,
-    pub(crate) maintenance: KeyChanges,
+pub struct Causes {
+    pub instances: KeyChanges,
+    pub maintenance: KeyChanges,
     /// Each with a service and an ID, even if the cluster has no such instance.
-    pub(crate) orders: Vec<(String, String, Order)>,
+    pub orders: Vec<(String, String, Order)>,
     /// The leases of instances that have become late (true), or have recovered.
-    pub(crate) leases: BTreeSet<(i64, bool)>,
+    pub leases: BTreeSet<(i64, bool)>,
     /// If the last update had all instances instead of the changes: the revision before it.
-    pub(crate) reloaded_after: Option<i64>,
+    pub reloaded_after: Option<i64>,
 }
 
 /// What an operator has asked for an instance.
 #[derive(Clone, Copy)]
-pub(crate) enum Order {
+pub enum Order {
     StartMaintenance,
     EndMaintenance,
     Deregister,
@@ -75,12 +77,12 @@ pub(crate) enum Order {
 
 /// The updates of a cache, without their values.
 #[derive(Default)]
-pub(crate) struct KeyChanges {
+pub struct KeyChanges {
     /// Each key with its revision.
-    pub(crate) written: Vec<(Bytes, i64)>,
-    pub(crate) may_have_deletions: bool,
+    pub written: Vec<(Bytes, i64)>,
+    pub may_have_deletions: bool,
     /// The revision of the cache at the last update.
-    pub(crate) revision: i64,
+    pub revision: i64,
 }
 
 /// What has changed in the cluster.
@@ -126,7 +128,7 @@ impl Revisions {
 }
 
 impl KeyChanges {
-    pub(crate) fn add(&mut self, update: &CacheUpdate, revision: i64) {
+    pub fn add(&mut self, update: &CacheUpdate, revision: i64) {
         self.written.extend(update.written.iter().map(|kv| (kv.key.clone(), kv.mod_revision)));
         self.may_have_deletions |= update.is_complete || !update.deleted.is_empty();
         self.revision = revision;

@@ -21,36 +21,36 @@ const TEXTS_BYTES_MAX: usize = 64 << 10;
 /// Defaults are left out, so the usual check is stored as `{"type":"ttl"}`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct CheckState {
+pub struct CheckState {
     /// Empty for the default ID of an instance's only check.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub(crate) id: Box<str>,
+    pub id: Box<str>,
     /// Empty for the default name of an instance's check.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub(crate) name: Box<str>,
+    pub name: Box<str>,
     /// In Consul's words, such as `http`.
     #[serde(rename = "type", skip_serializing_if = "str::is_empty")]
-    pub(crate) kind: Box<str>,
+    pub kind: Box<str>,
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub(crate) notes: Box<str>,
+    pub notes: Box<str>,
     #[serde(skip_serializing_if = "CheckStatus::is_passing")]
-    pub(crate) status: CheckStatus,
+    pub status: CheckStatus,
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub(crate) output: Box<str>,
+    pub output: Box<str>,
     #[serde(rename = "node", skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_of_node: bool,
+    pub is_of_node: bool,
     /// Consul's `Definition` of an external check. It is only stored and listed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) definition: Option<Box<serde_json::Value>>,
+    pub definition: Option<Box<serde_json::Value>>,
     /// The same for its fields outside of `Definition`, such as `Interval`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) settings: Option<Box<serde_json::Value>>,
+    pub settings: Option<Box<serde_json::Value>>,
 }
 
 /// A [`Level`] that can be stored and compared. The worst one is the greatest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum CheckStatus {
+pub enum CheckStatus {
     #[default]
     Passing,
     Warning,
@@ -62,8 +62,7 @@ impl CheckStatus {
         *self == CheckStatus::Passing
     }
 
-    #[cfg(feature = "serve")]
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             CheckStatus::Passing => "passing",
             CheckStatus::Warning => "warning",
@@ -93,12 +92,12 @@ impl From<CheckStatus> for Level {
 }
 
 impl CheckState {
-    pub(crate) fn with(self, Outcome { level, output }: Outcome) -> CheckState {
+    pub fn with(self, Outcome { level, output }: Outcome) -> CheckState {
         CheckState { status: level.into(), output: output.into(), ..self }
     }
 
     /// What a check of the node means for each of its instances. `None` if it passes.
-    pub(super) fn verdict(&self) -> Option<Verdict> {
+    pub fn verdict(&self) -> Option<Verdict> {
         let phase = Some(Phase::of(self.status.into())).filter(|phase| *phase != Phase::Passing)?;
         let detail = if self.output.is_empty() { &self.notes } else { &self.output };
         let output = format!("{}: {detail:.COPIED_CHARS_MAX$}", self.name);
@@ -123,7 +122,7 @@ pub(super) fn judged(checks: Vec<CheckState>, verdicts: &[Verdict]) -> impl Iter
 }
 
 /// The field `checks` of an instance.
-pub(super) fn pack(own: Vec<CheckState>, verdicts: &[Verdict], node: &[CheckState]) -> Vec<CheckState> {
+pub fn pack(own: Vec<CheckState>, verdicts: &[Verdict], node: &[CheckState]) -> Vec<CheckState> {
     // The result of an only check is that of the instance, and is not stored twice.
     if own.len() == 1 && node.is_empty() {
         return own;
@@ -145,8 +144,7 @@ pub(super) fn pack(own: Vec<CheckState>, verdicts: &[Verdict], node: &[CheckStat
 }
 
 /// Reverses [`pack`]. An instance of a library or of an older agent gets one check, and so does a value whose checks contradict its health.
-#[cfg(feature = "serve")]
-pub(crate) fn unpack_checks(stored: Option<Vec<CheckState>>, record: &super::Record) -> Vec<CheckState> {
+pub fn unpack_checks(stored: Option<Vec<CheckState>>, record: &super::Record) -> Vec<CheckState> {
     let (level, output) = record.outcome();
     let worst = |checks: &[CheckState]| checks.iter().map(|check| check.status).max().unwrap_or_default();
     let only = match stored {

@@ -23,11 +23,11 @@ use super::{
 };
 
 /// The output of a critical instance that is shutting down.
-pub(crate) const STOPPING: &str = "stopping";
+pub const STOPPING: &str = "stopping";
 
 /// The status of a check after its thresholds are applied. An instance has the worst phase of its checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+pub enum Phase {
     Passing,
     Warning,
     Unchecked,
@@ -52,18 +52,21 @@ impl Phase {
 
 /// What a check has found, with the output that has changed its phase.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Verdict {
-    pub(super) phase: Phase,
+pub struct Verdict {
+    #[doc(hidden)]
+    pub phase: Phase,
     pub(super) output: String,
 }
 
 impl Verdict {
-    pub(super) fn of(Outcome { level, output }: Outcome) -> Verdict {
+    #[doc(hidden)]
+    pub fn of(Outcome { level, output }: Outcome) -> Verdict {
         Verdict { phase: Phase::of(level), output }
     }
 
     /// A check without a result is critical.
-    pub(super) fn into_outcome(self) -> Outcome {
+    #[doc(hidden)]
+    pub fn into_outcome(self) -> Outcome {
         let level = match self.phase {
             Phase::Passing => Level::Passing,
             Phase::Warning => Level::Warning,
@@ -79,16 +82,12 @@ const UNCHECKED: Verdict = Verdict { phase: Phase::Unchecked, output: String::ne
 pub(super) struct Checks {
     pub(super) verdicts: watch::Receiver<Vec<Verdict>>,
     pub(super) is_stopping: watch::Receiver<bool>,
-    #[cfg_attr(
-        not(any(feature = "serve", test)),
-        expect(dead_code, reason = "only the agent takes checks over")
-    )]
     pub(super) tasks: Box<[Arc<CheckTask>]>,
 }
 
 /// The task of one check. It ends when this is dropped, so the next registration of an instance can take it over.
 #[derive(Debug)]
-pub(crate) struct CheckTask {
+pub struct CheckTask {
     sink: Arc<Mutex<VerdictSink>>,
     task: AbortHandle,
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::names;
 
-pub(crate) const INSTANCES: &str = "/services/";
+pub const INSTANCES: &str = "/services/";
 pub(super) const MAINTENANCE: &str = "/maintenance/";
 const DEREGISTRATION: &str = "/deregistered";
 
@@ -14,7 +14,7 @@ const DEREGISTRATION: &str = "/deregistered";
 const OUTPUT_BYTES_MAX: usize = 4096;
 
 /// The largest length of the name of a service and of the ID of an instance. Both fit into the name of a lease's holder.
-pub(crate) const NAME_BYTES_MAX: usize = 120;
+pub const NAME_BYTES_MAX: usize = 120;
 
 /// A running copy of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,7 +87,8 @@ impl Instance {
 }
 
 impl State {
-    pub(crate) fn of(health: Health, is_in_maintenance: bool, is_late: bool) -> State {
+    #[doc(hidden)]
+    pub fn of(health: Health, is_in_maintenance: bool, is_late: bool) -> State {
         match health {
             _ if is_late => State::Late,
             _ if is_in_maintenance => State::Maintenance,
@@ -108,10 +109,10 @@ impl Record {
 }
 
 /// Agents list the instances of a service that [`is_cut_off`] for at most this time.
-pub(crate) const CUT_OFF_MAX: Duration = Duration::from_secs(15 * 60);
+pub const CUT_OFF_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Whether so many instances of a service are late that they have more likely lost the cluster than died.
-pub(crate) fn is_cut_off(healthy_count: usize, late_count: usize) -> bool {
+pub fn is_cut_off(healthy_count: usize, late_count: usize) -> bool {
     late_count >= 3 && healthy_count < late_count
 }
 
@@ -148,9 +149,9 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
 
 /// The name of a service and the ID of an instance, which are the end of its keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct InstanceName {
-    pub(super) service: String,
-    pub(super) id: String,
+pub struct InstanceName {
+    pub service: String,
+    pub id: String,
 }
 
 impl InstanceName {
@@ -161,12 +162,12 @@ impl InstanceName {
     }
 
     /// `None` for keys that are not those of an instance, such as `/services/web`.
-    pub(super) fn of_key(key: &[u8], prefix: &str) -> Option<InstanceName> {
+    pub fn of_key(key: &[u8], prefix: &str) -> Option<InstanceName> {
         let (service, id) = std::str::from_utf8(key).ok()?.strip_prefix(prefix)?.split_once('/')?;
         InstanceName::new(service, id).ok()
     }
 
-    pub(super) fn instance_key(&self) -> String {
+    pub fn instance_key(&self) -> String {
         format!("{INSTANCES}{self}")
     }
 
@@ -179,7 +180,7 @@ impl InstanceName {
         InstanceName::of_key(key.strip_suffix(DEREGISTRATION.as_bytes())?, MAINTENANCE)
     }
 
-    pub(super) fn maintenance_key(&self) -> String {
+    pub fn maintenance_key(&self) -> String {
         format!("{MAINTENANCE}{self}")
     }
 }

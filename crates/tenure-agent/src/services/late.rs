@@ -18,7 +18,7 @@ const RETRY_PAUSE_ON_ETCD: Duration = Duration::from_secs(10);
 const FORGET_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub(super) struct Late {
+pub struct Late {
     ids: BTreeSet<i64>,
     /// How `ids` differs from its state at the last [`Late::take_changed`].
     changed: BTreeSet<i64>,
@@ -79,13 +79,13 @@ impl Late {
 }
 
 /// The late leases that have a key with this prefix.
-pub(super) async fn list(client: &Client, prefix: &str) -> Result<Late, ClientError> {
+pub async fn list(client: &Client, prefix: &str) -> Result<Late, ClientError> {
     let request = ListRequest { key_prefix: prefix.to_owned().into(), ..ListRequest::default() };
     Ok(Late { ids: late_ones(rows(client, request).await?), ..Late::default() })
 }
 
 /// Whether this lease is late.
-pub(super) async fn includes(client: &Client, id: i64) -> Result<bool, ClientError> {
+pub async fn includes(client: &Client, id: i64) -> Result<bool, ClientError> {
     Ok(rows(client, ListRequest { ids: vec![id], ..ListRequest::default() }).await?.iter().any(is_late))
 }
 
@@ -177,7 +177,7 @@ fn is_late(lease: &Lease) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::Timeline;
+    use tenure_testenv::timeline::Timeline;
 
     fn lease(id: i64, state: State) -> Lease {
         Lease { id, state: state.into(), ..Lease::default() }

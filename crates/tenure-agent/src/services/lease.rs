@@ -25,7 +25,6 @@ pub(super) const FAILED: &str = "its process has failed";
 
 /// What happens to the lease when a registration ends, unless it is simply deregistered.
 pub(super) enum Stop {
-    #[cfg(feature = "serve")]
     Detach,
     Fail,
 }
@@ -210,7 +209,7 @@ fn ms(duration: Duration) -> u64 {
 }
 
 /// All matching rows of the lease table. etcd has none.
-pub(super) async fn rows(client: &Client, request: ListRequest) -> Result<Vec<Row>, ClientError> {
+pub async fn rows(client: &Client, request: ListRequest) -> Result<Vec<Row>, ClientError> {
     match client.lease_pages(request).collect().await {
         Err(error) if error.needs_upgrade() => Ok(Vec::new()),
         rows => rows,

@@ -19,9 +19,9 @@ use super::{
 
 /// The keys of one service, or of all.
 #[derive(Clone)]
-pub(crate) struct Prefixes {
-    pub(crate) instances: String,
-    pub(crate) maintenance: String,
+pub struct Prefixes {
+    pub instances: String,
+    pub maintenance: String,
 }
 
 impl Prefixes {
@@ -39,7 +39,7 @@ pub fn key_ranges(service: Option<&str>) -> Result<Vec<KeyRange>, NameError> {
 }
 
 /// The instances of a service, or of all.
-pub(crate) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Change>, ClientError> {
+pub async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Change>, ClientError> {
     let Prefixes { instances, maintenance } = Prefixes::of(service);
     let late = late::list(client, &instances).await?;
     // A full etcd 3.4 would refuse a transaction. Maintenance is read first, because a deregistration deletes it last.
@@ -53,7 +53,8 @@ pub(crate) async fn list(client: &Client, service: Option<&str>) -> Result<Vec<C
 /// For up to 15 s after an outage, healthy instances that become late or disappear stay healthy, so that they can register again.
 #[must_use = "dropping it stops the updates"]
 pub struct Follower {
-    pub(crate) prefixes: Prefixes,
+    #[doc(hidden)]
+    pub prefixes: Prefixes,
     instances: Cache,
     maintenance: Cache,
     late: watch::Sender<Late>,
@@ -66,7 +67,8 @@ pub struct Follower {
     tracker: Option<Tracker>,
     /// Whether [`Follower::changes`] reports single checks and revisions, and collects their causes. It then also returns if a maintenance
     /// key has changed no instance. It implies [`Follower::without_recovery`].
-    pub(crate) has_checks: bool,
+    #[doc(hidden)]
+    pub has_checks: bool,
     recovery_task: JoinSet<()>,
     _task: JoinSet<()>,
 }
@@ -214,20 +216,20 @@ impl Follower {
     }
 
     /// What [`Follower::changes`] has processed. It must have run since the last call.
-    #[cfg(feature = "serve")]
-    pub(crate) fn take_causes(&mut self) -> super::changes::Causes {
+    #[doc(hidden)]
+    pub fn take_causes(&mut self) -> super::changes::Causes {
         std::mem::take(&mut self.tracker.as_mut().expect("`changes` has run").reported.causes)
     }
 
     /// What [`Follower::take_causes`] would return.
-    #[cfg(feature = "serve")]
-    pub(crate) fn causes(&self) -> &super::changes::Causes {
+    #[doc(hidden)]
+    pub fn causes(&self) -> &super::changes::Causes {
         &self.tracker.as_ref().expect("`changes` has run").reported.causes
     }
 
     /// Whether [`Follower::changes`] has reported the instances of a lease as late. `None` if it has none.
-    #[cfg(feature = "serve")]
-    pub(crate) fn shows_late(&self, lease: i64) -> Option<bool> {
+    #[doc(hidden)]
+    pub fn shows_late(&self, lease: i64) -> Option<bool> {
         self.tracker.as_ref()?.reported.shows_late(lease)
     }
 

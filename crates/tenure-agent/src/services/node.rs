@@ -4,7 +4,6 @@
 //! A [`Node`] is attached to the agent's lease, and means that the agent runs. A `NodeRecord` outlives the agent.
 
 use std::collections::BTreeMap;
-#[cfg(feature = "serve")]
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -12,101 +11,99 @@ use tenure_client::{KeyRange, mvccpb::KeyValue};
 
 use super::check_state::CheckState;
 
-pub(crate) const NODES: &str = "/consul/nodes/";
-pub(crate) const RECORDS: &str = "/consul/node-records/";
+pub const NODES: &str = "/consul/nodes/";
+pub const RECORDS: &str = "/consul/node-records/";
 
 /// The prefix of both the agents' keys and the records, so that one read has them at the same revision.
-pub(crate) const NODES_AND_RECORDS: &str = "/consul/node";
+pub const NODES_AND_RECORDS: &str = "/consul/node";
 
 /// How long the record of a stopped agent is kept. This is Consul's default.
-#[cfg(feature = "serve")]
-pub(crate) const REAP_AFTER: Duration = Duration::from_secs(72 * 3600);
+pub const REAP_AFTER: Duration = Duration::from_secs(72 * 3600);
 
 /// The value of a running agent's key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Node {
-    pub(crate) name: String,
-    pub(crate) address: String,
-    pub(crate) version: String,
+pub struct Node {
+    pub name: String,
+    pub address: String,
+    pub version: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) checks: Vec<CheckState>,
+    pub checks: Vec<CheckState>,
     /// The UUID in its state directory. Older agents have none.
     #[serde(default)]
-    pub(crate) id: String,
+    pub id: String,
     /// A hash of the path of its state directory.
     #[serde(default)]
-    pub(crate) directory: String,
+    pub directory: String,
     /// It renews its lease every few seconds, and does not share its name. Older agents did not always set this.
     #[serde(default)]
-    pub(crate) guards_name: bool,
+    pub guards_name: bool,
     /// Its user may not read Consul's sessions, so another agent must end them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) lacks_sessions: bool,
+    pub lacks_sessions: bool,
     #[serde(skip)]
-    pub(crate) lease: i64,
+    pub lease: i64,
 }
 
 /// The durable record of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct NodeRecord {
+pub struct NodeRecord {
     /// A UUID. An external node needs none.
-    pub(crate) id: String,
-    pub(crate) name: String,
-    pub(crate) address: String,
+    pub id: String,
+    pub name: String,
+    pub address: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) tagged_addresses: BTreeMap<String, String>,
+    pub tagged_addresses: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) meta: BTreeMap<String, String>,
+    pub meta: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) locality: Option<Locality>,
+    pub locality: Option<Locality>,
     /// It has no agent, and was written to the catalog.
     #[serde(rename = "external", skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_external: bool,
+    pub is_external: bool,
     /// Only for an external node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) checks: Vec<CheckState>,
+    pub checks: Vec<CheckState>,
     /// Its agent was removed with `leave` or `force-leave`.
     #[serde(rename = "left", skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_left: bool,
+    pub has_left: bool,
     /// It is a problem if its agent stops without leaving. Older agents did not always set this.
     #[serde(rename = "like_consul", skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) outlives_agent: bool,
+    pub outlives_agent: bool,
 }
 
 /// Where a node or an instance runs. It is only stored and listed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Locality {
-    pub(crate) region: String,
-    pub(crate) zone: String,
+pub struct Locality {
+    pub region: String,
+    pub zone: String,
 }
 
 impl Node {
-    pub(crate) fn decode(record: &KeyValue) -> Option<Node> {
+    pub fn decode(record: &KeyValue) -> Option<Node> {
         let node = Node { lease: record.lease, ..serde_json::from_slice(&record.value).ok()? };
         (record.key == key(&node.name)).then_some(node)
     }
 }
 
 impl NodeRecord {
-    pub(crate) fn decode(stored: &KeyValue) -> Option<NodeRecord> {
+    pub fn decode(stored: &KeyValue) -> Option<NodeRecord> {
         let record: NodeRecord = serde_json::from_slice(&stored.value).ok()?;
         (stored.key == record_key(&record.name)).then_some(record)
     }
 
-    #[cfg(feature = "serve")]
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("all keys are texts")
     }
 }
 
 /// As in Consul, the case of a node's name does not matter.
-pub(crate) fn key(name: &str) -> String {
+pub fn key(name: &str) -> String {
     format!("{NODES}{}", name.to_lowercase())
 }
 
-pub(crate) fn record_key(name: &str) -> String {
+pub fn record_key(name: &str) -> String {
     format!("{RECORDS}{}", name.to_lowercase())
 }
 

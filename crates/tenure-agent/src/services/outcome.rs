@@ -11,7 +11,6 @@ const MARK: &str = "[warning]";
 
 /// How a check has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Level {
     Passing,
     /// The instance is healthy, but has a problem. Only the Consul routes of `tenure agent`, and the weights in DNS, tell it from `Passing`.
@@ -22,17 +21,20 @@ pub enum Level {
 /// The result of one run of a check, or a report. The files of the agent have it as a `Result`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Result<String, String>", into = "Result<String, String>")]
-pub(crate) struct Outcome {
-    pub(crate) level: Level,
+pub struct Outcome {
+    #[doc(hidden)]
+    pub level: Level,
     pub(super) output: String,
 }
 
 impl Outcome {
-    pub(crate) fn new(level: Level, output: &str) -> Outcome {
+    #[doc(hidden)]
+    pub fn new(level: Level, output: &str) -> Outcome {
         Outcome { level, output: cut(output) }
     }
 
-    pub(crate) fn cut_to(self, bytes_max: u16) -> Outcome {
+    #[doc(hidden)]
+    pub fn cut_to(self, bytes_max: u16) -> Outcome {
         Outcome { output: shorten_to(&self.output, bytes_max.into()), ..self }
     }
 
@@ -42,7 +44,8 @@ impl Outcome {
     }
 
     /// The health and the output of a [`Record`].
-    pub(super) fn encode(self) -> (Health, String) {
+    #[doc(hidden)]
+    pub fn encode(self) -> (Health, String) {
         let Outcome { level, output } = self;
         match level {
             Level::Passing if output.starts_with(MARK) => (Health::Healthy, shorten(&format!(" {output}"))),

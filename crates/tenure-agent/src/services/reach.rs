@@ -6,10 +6,10 @@ use ipnet::IpNet;
 
 /// The networks that a check may connect to, in addition to this machine.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Reach(pub(crate) Vec<IpNet>);
+pub struct Reach(pub Vec<IpNet>);
 
 impl Reach {
-    pub(crate) fn check(&self, address: IpAddr) -> Result<(), String> {
+    pub fn check(&self, address: IpAddr) -> Result<(), String> {
         // The addresses of a machine change, so they are not cached.
         let own = || if_addrs::get_if_addrs().into_iter().flatten().map(|interface| interface.ip()).collect();
         if self.includes(address, own) {

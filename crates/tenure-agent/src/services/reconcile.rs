@@ -12,7 +12,6 @@ use tenure_client::{
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
-#[cfg(feature = "serve")]
 use super::stage_cell::StageCell;
 use super::{
     check_state::{self, CheckState},
@@ -55,26 +54,26 @@ pub(super) struct Registrar {
 
 /// What a registration takes over from an earlier one.
 #[derive(Debug)]
-pub(crate) struct Start {
+pub struct Start {
     /// If this lease still exists, the instance keeps it.
-    pub(crate) lease: Option<LeaseId>,
+    pub lease: Option<LeaseId>,
     /// Nobody has asked for the registration again. So if that lease was deregistered, the instance stays so.
-    pub(crate) is_restart: bool,
+    pub is_restart: bool,
     /// The last result of each check.
-    pub(crate) outcomes: Vec<Option<Outcome>>,
+    pub outcomes: Vec<Option<Outcome>>,
     /// The checks that have not changed, and are still running.
-    pub(crate) kept: Vec<Option<Arc<CheckTask>>>,
+    pub kept: Vec<Option<Arc<CheckTask>>>,
     /// Whether the service is stopping. Registrations that never stop can share this channel.
-    pub(crate) is_stopping: watch::Receiver<bool>,
+    pub is_stopping: watch::Receiver<bool>,
     /// What the instance's value says about each check, apart from its result. `None` if it lists no checks.
-    pub(crate) labels: Option<Vec<CheckState>>,
+    pub labels: Option<Vec<CheckState>>,
     /// The checks of the node, which count for the instance too.
-    pub(crate) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
+    pub node_checks: Option<watch::Receiver<Vec<CheckState>>>,
 }
 
 impl Start {
     /// For a registration without an earlier one.
-    pub(crate) fn new(is_stopping: watch::Receiver<bool>) -> Start {
+    pub fn new(is_stopping: watch::Receiver<bool>) -> Start {
         Start {
             lease: None,
             is_restart: false,
@@ -88,9 +87,8 @@ impl Start {
 }
 
 /// Where a registration reports its stage: to a user of the library, or to the agent.
-pub(crate) enum StageSink {
+pub enum StageSink {
     Library(watch::Sender<Status>),
-    #[cfg(feature = "serve")]
     Agent(Arc<StageCell>),
 }
 
@@ -98,7 +96,6 @@ impl StageSink {
     fn report_stage(&self, stage: Stage) {
         match self {
             StageSink::Library(sender) => _ = sender.send_replace(stage.into()),
-            #[cfg(feature = "serve")]
             StageSink::Agent(stage_cell) => stage_cell.set(stage),
         }
     }
@@ -151,7 +148,6 @@ impl Registrar {
         drop(self.checks);
         let id = self.lease.map(|lease| lease.id()).or(self.round_state.attached).or(self.earlier)?;
         let reason = match stop {
-            #[cfg(feature = "serve")]
             Some(lease::Stop::Detach) => return Some(id),
             Some(lease::Stop::Fail) => lease::FAILED,
             None => DEREGISTERED,

@@ -1,7 +1,6 @@
 //! The handles of a registered instance: the public one, and the part that the agent uses too.
 
 use std::sync::Arc;
-#[cfg(feature = "serve")]
 use std::sync::Weak;
 
 use tenure_client::LeaseId;
@@ -10,7 +9,6 @@ use tokio::{
     task::JoinHandle,
 };
 
-#[cfg(feature = "serve")]
 use super::health::{CheckTask, Phase, Verdict};
 use super::{
     instance::InstanceName,
@@ -83,14 +81,12 @@ impl Registration {
 }
 
 /// Controls the task of a registration. Dropping it deregisters the instance.
-pub(crate) struct Handle {
+pub struct Handle {
     pub(super) name: Arc<InstanceName>,
     /// The last report to each check.
     pub(super) reports: Box<[watch::Sender<Option<Outcome>>]>,
-    #[cfg(feature = "serve")]
-    pub(crate) outcomes: Outcomes,
+    pub outcomes: Outcomes,
     /// The checks end with the task, unless another registration has taken them over.
-    #[cfg(feature = "serve")]
     pub(super) checks: Box<[Weak<CheckTask>]>,
     /// Dropping this sender deregisters the instance.
     pub(super) stop: oneshot::Sender<Stop>,
@@ -98,29 +94,26 @@ pub(crate) struct Handle {
 }
 
 impl Handle {
-    pub(crate) fn id(&self) -> &str {
+    pub fn id(&self) -> &str {
         &self.name.id
     }
 
     /// Passes a report to the check with this position.
-    pub(crate) fn report(&self, check: usize, outcome: Outcome) {
+    pub fn report(&self, check: usize, outcome: Outcome) {
         self.reports[check].send_replace(Some(outcome));
     }
 
-    #[cfg(feature = "serve")]
-    pub(crate) fn last_report(&self, check: usize) -> Option<Outcome> {
+    pub fn last_report(&self, check: usize) -> Option<Outcome> {
         self.reports[check].borrow().clone()
     }
 
     /// The check with this position keeps running while the result exists. `None` if the checks have ended.
-    #[cfg(feature = "serve")]
-    pub(crate) fn keep(&self, check: usize) -> Option<Arc<CheckTask>> {
+    pub fn keep(&self, check: usize) -> Option<Arc<CheckTask>> {
         self.checks.get(check)?.upgrade()
     }
 
     /// Stops the checks and renewals, and leaves the instance in the list. Another registration can resume the returned lease.
-    #[cfg(feature = "serve")]
-    pub(crate) fn detach(self) -> impl Future<Output = Option<LeaseId>> + use<> {
+    pub fn detach(self) -> impl Future<Output = Option<LeaseId>> + use<> {
         let _ = self.stop.send(Stop::Detach);
         let task = self.task;
         async { task.await.ok().flatten() }
@@ -128,29 +121,27 @@ impl Handle {
 }
 
 /// The result that last changed the phase of each check.
-#[cfg(feature = "serve")]
 #[derive(Clone)]
-pub(crate) struct Outcomes(pub(super) watch::Receiver<Vec<Verdict>>);
+pub struct Outcomes(pub(super) watch::Receiver<Vec<Verdict>>);
 
-#[cfg(feature = "serve")]
 impl Outcomes {
     /// `None` for a check without a result.
-    pub(crate) fn now(&self) -> Vec<Option<Outcome>> {
+    pub fn now(&self) -> Vec<Option<Outcome>> {
         let outcome = |one: &Verdict| (one.phase != Phase::Unchecked).then(|| one.clone().into_outcome());
         self.0.borrow().iter().map(outcome).collect()
     }
 
-    pub(crate) fn are_healthy(&self) -> bool {
+    pub fn are_healthy(&self) -> bool {
         self.0.borrow().iter().all(|one| one.phase.is_healthy())
     }
 
     /// Returns false if the checks have ended.
-    pub(crate) async fn changed(&mut self) -> bool {
+    pub async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
 
     /// Waits until a check has this level, or has dropped the instance.
-    pub(crate) async fn reach(&mut self, check: usize, level: Level) {
+    pub async fn reach(&mut self, check: usize, level: Level) {
         let _ = self.0.wait_for(|all| [Phase::of(level), Phase::Dropped].contains(&all[check].phase)).await;
     }
 }

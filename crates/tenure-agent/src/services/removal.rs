@@ -13,20 +13,19 @@ use super::{
 
 /// An instance whose lease has ended.
 #[derive(Debug, Clone)]
-pub(crate) struct Removal {
-    pub(crate) service: String,
-    pub(crate) id: String,
-    pub(crate) why: Why,
-    #[cfg_attr(not(feature = "serve"), expect(dead_code, reason = "only the routes show it"))]
-    pub(crate) lease: LeaseId,
-    pub(crate) granted_at_unix_ms: i64,
-    pub(crate) had_grace: bool,
-    pub(crate) end: End,
+pub struct Removal {
+    pub service: String,
+    pub id: String,
+    pub why: Why,
+    pub lease: LeaseId,
+    pub granted_at_unix_ms: i64,
+    pub had_grace: bool,
+    pub end: End,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Why {
+pub enum Why {
     Expired,
     ChecksFailed,
     ProcessFailed,
@@ -36,22 +35,22 @@ pub(crate) enum Why {
 
 impl Removal {
     /// Only leases that have a key with this prefix cause removals.
-    pub(crate) const KEY_PREFIX: &str = INSTANCES;
+    pub const KEY_PREFIX: &str = INSTANCES;
 
     /// Only this many of the newest removals are read.
-    pub(crate) const COUNT_MAX: usize = 10_000;
+    pub const COUNT_MAX: usize = 10_000;
 
     /// For how long a failed instance counts as lost.
     const RECENT_MS: i64 = 3_600_000;
 
     /// Asks for the leases of the newest removals.
-    pub(crate) fn request(limit: usize) -> ListRequest {
+    pub fn request(limit: usize) -> ListRequest {
         let key_prefix = Removal::KEY_PREFIX.into();
         ListRequest { key_prefix, ended: true, limit: limit as u32, ..ListRequest::default() }
     }
 
     /// The instances that have ended with this lease. A live lease has none.
-    pub(crate) fn all_of(lease: &Lease) -> impl Iterator<Item = Removal> {
+    pub fn all_of(lease: &Lease) -> impl Iterator<Item = Removal> {
         lease.keys.iter().filter_map(move |key| {
             let InstanceName { service, id } = InstanceName::of_key(key, INSTANCES)?;
             let end = lease.end.clone()?;
@@ -74,18 +73,18 @@ impl Removal {
         })
     }
 
-    pub(crate) fn is_recent(&self, now_unix_ms: i64) -> bool {
+    pub fn is_recent(&self, now_unix_ms: i64) -> bool {
         now_unix_ms - self.end.at_unix_ms < Removal::RECENT_MS
     }
 
     /// Whether agents may still list the instance as unconfirmed.
-    pub(crate) fn may_be_listed(&self, now_unix_ms: i64) -> bool {
+    pub fn may_be_listed(&self, now_unix_ms: i64) -> bool {
         let age_ms = u128::try_from(now_unix_ms - self.end.at_unix_ms).unwrap_or(0);
         self.why == Why::Expired && self.had_grace && age_ms < CUT_OFF_MAX.as_millis()
     }
 
     /// Whether nobody has asked for the removal.
-    pub(crate) fn is_failure(&self) -> bool {
+    pub fn is_failure(&self) -> bool {
         matches!(self.why, Why::Expired | Why::ChecksFailed | Why::ProcessFailed)
     }
 }

@@ -56,7 +56,7 @@ mod tests {
     use tokio::time::sleep;
 
     use super::{Next::*, *};
-    use crate::tests::Timeline;
+    use tenure_testenv::timeline::Timeline;
 
     /// Rounds that take `round_ms` and have these results. Something changes at each of `changes_ms`.
     struct Script<'a> {

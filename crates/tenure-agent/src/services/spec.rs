@@ -1,7 +1,7 @@
 //! The model of a check: what it does, how often, and how many results in a row change the health.
 //!
 //! Its fields are private to the crate, so it can grow. A new kind of check needs an [`Action`] with a constructor here, and a probe that
-//! runs it. `notation.rs` and `serve/local/check.rs` read checks from text and from Consul's format.
+//! runs it. `notation.rs` and the daemon's `local/check.rs` read checks from text and from Consul's format.
 
 mod destination;
 
@@ -32,14 +32,16 @@ use super::reach::Reach;
 #[derive(Debug, Clone)]
 #[must_use = "a check does nothing until its service is registered"]
 pub struct CheckSpec {
-    pub(crate) action: Action,
-    pub(crate) schedule: Schedule,
+    #[doc(hidden)]
+    pub action: Action,
+    #[doc(hidden)]
+    pub schedule: Schedule,
     /// `None` for the settings of [`Services`](super::Services).
     pub(super) tls: Option<Tls>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Action {
+pub enum Action {
     Http(Destination, Box<HttpRequest>),
     Tcp(Destination),
     Grpc(Destination),
@@ -49,45 +51,52 @@ pub(crate) enum Action {
 
 /// What an HTTP check sends.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct HttpRequest {
-    pub(crate) method: Method,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Bytes,
+pub struct HttpRequest {
+    pub method: Method,
+    pub headers: HeaderMap,
+    pub body: Bytes,
     /// `None` if a redirect is a failure.
-    pub(crate) redirects: Option<Redirects>,
+    pub redirects: Option<Redirects>,
 }
 
 /// How an HTTP check follows redirects.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Redirects {
+pub struct Redirects {
     /// Where they may lead, besides the host of the check. The author of a check may be trusted, but a response never is.
-    pub(crate) reach: Arc<Reach>,
+    pub reach: Arc<Reach>,
     /// The name that all certificates must have. By default, each must have the name of its host.
-    pub(crate) server_name: Option<String>,
+    pub server_name: Option<String>,
 }
 
 /// When a check runs, and how its results count. The setters of [`CheckSpec`] explain the fields.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Schedule {
-    pub(crate) every: Duration,
-    pub(crate) timeout: Duration,
+pub struct Schedule {
+    #[doc(hidden)]
+    pub every: Duration,
+    #[doc(hidden)]
+    pub timeout: Duration,
     pub(crate) fail: u32,
     /// This many failures in a row are a warning, until they reach `fail`.
-    pub(crate) warn: u32,
+    #[doc(hidden)]
+    pub warn: u32,
     pub(super) pass: u32,
-    pub(crate) drop_after: Option<Duration>,
+    #[doc(hidden)]
+    pub drop_after: Option<Duration>,
     /// The age of the report that a check continues with. It counts toward the first TTL.
-    pub(crate) report_age: Duration,
+    #[doc(hidden)]
+    pub report_age: Duration,
     /// It can only lower the limit that all outputs have.
-    pub(crate) output_bytes_max: u16,
+    #[doc(hidden)]
+    pub output_bytes_max: u16,
     /// Set for a check in Consul's format. Exit code 1 and HTTP status 429 are then warnings. The first result and the timeout of a
     /// command count without the thresholds.
-    pub(crate) has_consul_rules: bool,
+    #[doc(hidden)]
+    pub has_consul_rules: bool,
 }
 
 impl Action {
     /// In Consul's words.
-    pub(crate) fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> &'static str {
         match self {
             Action::Http(..) => "http",
             Action::Tcp(_) => "tcp",
@@ -210,14 +219,16 @@ impl CheckSpec {
         self.request(|request| request.body = body.into())
     }
 
-    pub(crate) fn request(mut self, change: impl FnOnce(&mut HttpRequest)) -> CheckSpec {
+    #[doc(hidden)]
+    pub fn request(mut self, change: impl FnOnce(&mut HttpRequest)) -> CheckSpec {
         if let Action::Http(_, request) = &mut self.action {
             change(request);
         }
         self
     }
 
-    pub(crate) fn waits_for_reports(&self) -> bool {
+    #[doc(hidden)]
+    pub fn waits_for_reports(&self) -> bool {
         matches!(self.action, Action::Report)
     }
 }

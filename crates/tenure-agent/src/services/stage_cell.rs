@@ -11,11 +11,11 @@ use tokio::sync::{Notify, mpsc};
 use super::status::Stage;
 
 /// The cells that the agent must look at. Each is in the queue at most once.
-pub(crate) type StageQueue = mpsc::UnboundedSender<Arc<StageCell>>;
+pub type StageQueue = mpsc::UnboundedSender<Arc<StageCell>>;
 
-pub(crate) struct StageCell {
+pub struct StageCell {
     /// The agent's name for the instance.
-    pub(crate) key: Box<str>,
+    pub key: Box<str>,
     state: Mutex<State>,
     changed: Notify,
     queue: StageQueue,
@@ -28,23 +28,23 @@ struct State {
 }
 
 impl StageCell {
-    pub(crate) fn new(key: &str, queue: StageQueue) -> Arc<StageCell> {
+    pub fn new(key: &str, queue: StageQueue) -> Arc<StageCell> {
         Arc::new(StageCell { key: key.into(), state: Mutex::default(), changed: Notify::new(), queue })
     }
 
-    pub(crate) fn stage(&self) -> Stage {
+    pub fn stage(&self) -> Stage {
         self.state().stage.clone()
     }
 
     /// Like [`StageCell::stage`], for the reader of the queue. The next change queues the cell again.
-    pub(crate) fn take(&self) -> Stage {
+    pub fn take(&self) -> Stage {
         let mut state = self.state();
         state.is_queued = false;
         state.stage.clone()
     }
 
     /// Waits for the end of the first attempt to register.
-    pub(crate) async fn until_started(&self) {
+    pub async fn until_started(&self) {
         let changed = self.changed.notified();
         if self.stage() == Stage::Starting {
             changed.await;
@@ -57,7 +57,7 @@ impl StageCell {
         self.enqueue();
     }
 
-    pub(crate) fn enqueue(self: &Arc<Self>) {
+    pub fn enqueue(self: &Arc<Self>) {
         if !mem::replace(&mut self.state().is_queued, true) {
             // An error means that the agent has stopped.
             let _ = self.queue.send(Arc::clone(self));

@@ -20,7 +20,7 @@ pub enum Status {
 
 /// A [`Status`] with the values that the crate decides on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub enum Stage {
     /// The first attempt has not ended.
     #[default]
     Starting,
@@ -46,7 +46,7 @@ impl Stage {
         Stage::Retrying { why: error.to_string(), reason: error.reason() }
     }
 
-    pub(crate) fn is_registered(&self) -> bool {
+    pub fn is_registered(&self) -> bool {
         matches!(self, Stage::Registered { .. })
     }
 }

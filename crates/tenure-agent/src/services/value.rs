@@ -11,28 +11,28 @@ use super::{
 };
 
 #[derive(Debug, Serialize)]
-pub(super) struct Value {
+pub struct Value {
     #[serde(flatten)]
-    pub(super) record: Record,
+    pub record: Record,
     /// Set if the process that wrote the value gives way to a newer one.
     #[serde(rename = "stand_in", skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_stand_in: bool,
+    pub is_stand_in: bool,
     /// Agents write this, and so do registrations with several checks.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) checks: Option<Vec<CheckState>>,
+    pub checks: Option<Vec<CheckState>>,
 }
 
 impl Value {
-    pub(super) fn of(record: Record) -> Value {
+    pub fn of(record: Record) -> Value {
         Value { record, is_stand_in: false, checks: None }
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("text and numbers are valid JSON")
     }
 
     /// An invalid value is critical, so that its author sees the mistake.
-    pub(super) fn decode(bytes: &[u8], id: &str) -> Value {
+    pub fn decode(bytes: &[u8], id: &str) -> Value {
         parse(bytes, id).unwrap_or_else(|error| {
             let output = cut(&format!("invalid value: {error}"));
             Value::of(Record { health: Health::Critical, output, ..at("") })
@@ -127,7 +127,6 @@ mod tests {
     }
 
     #[test]
-    #[cfg(feature = "serve")]
     fn the_checks_of_a_critical_value_never_all_pass() {
         let statuses = |value: &str| {
             let Value { record, checks, .. } = Value::decode(value.as_bytes(), "a");

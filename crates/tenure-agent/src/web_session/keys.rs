@@ -4,13 +4,12 @@ use tenure_client::KeyRange;
 
 use super::{SessionId, WebSessionError};
 
-pub(crate) const NAMESPACES: &str = "/web-sessions/";
+pub const NAMESPACES: &str = "/web-sessions/";
 const SESSIONS: &str = "/sessions/";
 const BY_USER: &str = "/sessions-by-user/";
 
 /// Every key of a web session starts with one of these.
-#[cfg(feature = "serve")]
-pub(crate) const PREFIXES: [&str; 3] = [NAMESPACES, SESSIONS, BY_USER];
+pub const PREFIXES: [&str; 3] = [NAMESPACES, SESSIONS, BY_USER];
 
 const NAMESPACE_LEN_MAX: usize = 64;
 
@@ -21,12 +20,12 @@ pub fn namespace_key_range(namespace: &str) -> Result<KeyRange, WebSessionError>
 
 /// The keys of one namespace. The default is for the sessions that older programs have stored without one.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Keys {
+pub struct Keys {
     root: String,
 }
 
 impl Keys {
-    pub(crate) fn of(namespace: &str) -> Result<Keys, WebSessionError> {
+    pub fn of(namespace: &str) -> Result<Keys, WebSessionError> {
         let is_valid = namespace.len() <= NAMESPACE_LEN_MAX
             && namespace.starts_with(|first: char| first.is_ascii_alphanumeric())
             && namespace.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
@@ -50,7 +49,7 @@ impl Keys {
     }
 
     /// The prefix of all sessions, without the index.
-    pub(crate) fn sessions(&self) -> String {
+    pub fn sessions(&self) -> String {
         format!("{}{SESSIONS}", self.root)
     }
 

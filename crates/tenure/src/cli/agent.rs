@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum, ValueHint};
 use ipnet::IpNet;
-use tenure_agent::serve::Listen;
+use tenure_daemon::Listen;
 
 use super::service::{CheckTls, host};
 use crate::duration;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use clap::Args;
-use tenure_agent::serve::Listen;
+use tenure_daemon::Listen;
 
 /// Serve the web console for a Tenure or etcd cluster
 ///

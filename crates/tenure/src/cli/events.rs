@@ -1,8 +1,8 @@
 //! Defines the arguments and help texts of `events`.
 
 use clap::Args;
-use tenure_agent::reports::events::filter::Moment;
 use tenure_client::{LeaseId, limits::TEXT_BYTES_MAX};
+use tenure_reports::events::filter::Moment;
 
 use super::kv::lease_id;
 

@@ -6,9 +6,9 @@ use clap::{
     Args, Subcommand,
     builder::{OsStringValueParser, PossibleValuesParser, StringValueParser, TypedValueParser},
 };
-use tenure_agent::view::{LEASE_STATES, lease_state_of};
 use tenure_client::{LeaseId, leases::State};
 use tenure_proto::limits::TTL_MIN;
+use tenure_reports::view::{LEASE_STATES, lease_state_of};
 
 use crate::{duration, lease_secret};
 

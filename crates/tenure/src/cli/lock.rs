@@ -3,7 +3,7 @@
 use std::{ffi::OsString, ops::RangeInclusive, time::Duration};
 
 use clap::{Args, Subcommand};
-use tenure_agent::reports::locks::Reason;
+use tenure_reports::locks::Reason;
 
 use super::lease::{Protection, holder, resource};
 use crate::duration;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use tenure_agent::reports::clients::{self, LIMIT_MAX, WINDOW_MAX};
 use tenure_client::clients::ClientOrder;
+use tenure_reports::clients::{self, LIMIT_MAX, WINDOW_MAX};
 
 use crate::duration;
 

@@ -9,7 +9,8 @@ use std::{
 
 use clap::{Args, Subcommand, ValueHint, builder::NonEmptyStringValueParser};
 use rustls::pki_types::DnsName;
-use tenure_agent::{serve::Listen, services};
+use tenure_agent::services;
+use tenure_daemon::Listen;
 
 /// Connect Envoy and gRPC clients to an agent
 #[derive(Debug, Subcommand)]

@@ -1,9 +1,9 @@
-//! `agent`: runs the server of [`tenure_agent::serve`] until it gets a signal, leaves, or is refused.
+//! `agent`: runs the server of [`tenure_daemon`] until it gets a signal, leaves, or is refused.
 
 use anyhow::Result;
 use rustix::process::Signal;
-use tenure_agent::serve::{Agent, Ending, Role, Settings};
 use tenure_client::Client;
+use tenure_daemon::{Agent, Ending, Role, Settings};
 use tenure_server::{
     config::{LogConfig, LogFormat, LogOutput},
     logging,

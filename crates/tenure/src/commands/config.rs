@@ -20,8 +20,8 @@ use tenure_agent::config::{
     files::FileFormat,
     items::{self, Change, plain},
 };
-use tenure_agent::reports::config::leases_of_overrides;
 use tenure_client::{Client, leases::Lease};
+use tenure_reports::config::leases_of_overrides;
 use tenure_text::show::rough;
 
 use super::{user_and_host, while_read};

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::Result;
 use serde_json::json;
-use tenure_agent::serve::{Listen, Role, Settings};
 use tenure_client::{Client, Reason};
+use tenure_daemon::{Listen, Role, Settings};
 
 use crate::{
     agent::start,

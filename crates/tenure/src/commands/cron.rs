@@ -3,11 +3,9 @@
 mod run;
 
 use anyhow::{Error, Result};
-use tenure_agent::{
-    cron::{self, CronError, Gap, Listed, Status},
-    reports::jobs::{self, Entry, Job, Run},
-};
+use tenure_agent::cron::{self, CronError, Gap, Listed, Status};
 use tenure_client::Client;
+use tenure_reports::jobs::{self, Entry, Job, Run};
 use tenure_text::show::rough;
 
 use crate::{
@@ -78,7 +76,6 @@ async fn history(client: &Client, name: &str, out: &mut Out) -> Result<()> {
             let row = |entry: &Entry| match entry {
                 Entry::Run(run) => Some(run_row(run)),
                 Entry::Missed(gap) => Some(missed_row(gap)),
-                _ => None,
             };
             let rows: Vec<_> = jobs::timeline(runs, missed).iter().filter_map(row).collect();
             match status {

@@ -1,8 +1,8 @@
 //! `tenure defrag`: defragments the database of each endpoint. It handles one at a time, so that only one member is busy.
 
 use anyhow::Result;
-use tenure_agent::reports::members::{Around, is_answered, why};
 use tenure_client::{Client, ClientError};
+use tenure_reports::members::{Around, is_answered, why};
 
 use super::maintenance::Task;
 use crate::{

@@ -4,8 +4,8 @@
 use std::{collections::BTreeMap, future::Future, time::Instant};
 
 use anyhow::Result;
-use tenure_agent::reports::members::{Around, error_of, is_answered, why};
 use tenure_client::{Client, ClientError, Get, Reason, etcdserverpb as pb};
+use tenure_reports::members::{Around, error_of, is_answered, why};
 
 use super::{maintenance::Task, status};
 use crate::{

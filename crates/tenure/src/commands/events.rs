@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use serde::Serialize;
-use tenure_agent::reports::events::{
+use tenure_client::{Client, ClientError, events::ListEventsRequest};
+use tenure_reports::events::{
     Entry, Follower, Gap, Masking, Timeline,
     filter::{self, Moment},
     list,
 };
-use tenure_client::{Client, ClientError, events::ListEventsRequest};
 
 use crate::{
     cli,

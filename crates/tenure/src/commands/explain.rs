@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_agent::reports::{
+use tenure_client::{Client, LeaseId};
+use tenure_reports::{
     ReportError,
     explain::{self, Explanation, Fate, KeyExplanation, Loss},
 };
-use tenure_client::{Client, LeaseId};
 
 use super::bytes;
 use crate::{

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use tenure_agent::reports::{ReportError, members};
 use tenure_client::{Client, ClientError, etcdserverpb as pb};
+use tenure_reports::{ReportError, members};
 use tonic::Code;
 
 use crate::{

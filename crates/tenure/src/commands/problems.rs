@@ -1,8 +1,8 @@
-//! `tenure problems`: prints what is wrong in the cluster. [`tenure_agent::reports::problems`] decides that.
+//! `tenure problems`: prints what is wrong in the cluster. [`tenure_reports::problems`] decides that.
 
 use anyhow::Result;
-use tenure_agent::reports::problems::{self, Problem, Report, Severity};
 use tenure_client::Client;
+use tenure_reports::problems::{self, Problem, Report, Severity};
 
 use crate::{
     exit::{self, Failure},

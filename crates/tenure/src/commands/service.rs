@@ -4,11 +4,9 @@ mod register;
 mod watch;
 
 use anyhow::{Error, Result};
-use tenure_agent::{
-    reports::services::counts,
-    services::{Instance, ServiceError, Services, State},
-};
+use tenure_agent::services::{Instance, ServiceError, Services, State};
 use tenure_client::Client;
+use tenure_reports::services::counts;
 
 use super::while_read;
 use crate::{

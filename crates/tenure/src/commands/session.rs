@@ -4,11 +4,9 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tenure_agent::{
-    reports::sessions::{describe, namespaces},
-    web_session::{Content, SessionId, Token, WebSession, WebSessionError, WebSessions},
-};
+use tenure_agent::web_session::{Content, SessionId, Token, WebSession, WebSessionError, WebSessions};
 use tenure_client::Client;
+use tenure_reports::sessions::{describe, namespaces};
 
 use crate::{
     cli::{self, Session, SessionCommand, SessionEnd},

@@ -1,11 +1,11 @@
 //! `status`: one line per member, also for members that do not answer. And `endpoint status`: the same per endpoint.
 
 use anyhow::Result;
-use tenure_agent::reports::{
+use tenure_client::Client;
+use tenure_reports::{
     members::{self, error_of},
     status::{self, Endpoints, Problem, role},
 };
-use tenure_client::Client;
 
 use crate::{
     endpoint_results,

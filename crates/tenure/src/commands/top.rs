@@ -1,11 +1,11 @@
 //! `tenure top`: shows which clients cause the load on the cluster. On a terminal, each table replaces the last one.
 
 use anyhow::Result;
-use tenure_agent::{
-    reports::clients::Sampler,
+use tenure_client::Client;
+use tenure_reports::{
+    clients::Sampler,
     view::{ClientLoad, Clients},
 };
-use tenure_client::Client;
 use tenure_text::escape;
 use tokio::time::sleep;
 

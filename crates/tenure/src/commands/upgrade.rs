@@ -1,8 +1,8 @@
 //! `tenure upgrade finish`: lets the cluster switch to the newest data formats after all members were upgraded.
 
 use anyhow::Result;
-use tenure_agent::reports::members;
 use tenure_client::Client;
+use tenure_reports::members;
 
 use crate::{
     exit,

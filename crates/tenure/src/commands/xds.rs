@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use tenure_agent::serve::read_token;
+use tenure_daemon::read_token;
 
 use crate::{
     cli::{AgentAddress, Bootstrap, XdsClient},

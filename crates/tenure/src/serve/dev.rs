@@ -15,8 +15,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
-use tenure_agent::serve::{Agent, Listen, Settings};
 use tenure_client::{Client, Options};
+use tenure_daemon::{Agent, Listen, Settings};
 use tenure_server::{
     Config,
     config::{self, Asked, ListenUrl},

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use serde_json::{Value, json};
-use tenure_agent::serve::CONSUL_PREFIX;
 use tenure_agent::services;
 use tenure_client::kv::records;
 use tenure_client::{Client, Get, KeyRange, Txn};
+use tenure_daemon::CONSUL_PREFIX;
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep_until};
 

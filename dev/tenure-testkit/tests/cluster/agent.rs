@@ -30,9 +30,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tenure_agent::services::Services;
-use tenure_agent::view;
 use tenure_client::Get;
 use tenure_client::mvccpb::KeyValue;
+use tenure_reports::view;
 use tenure_testkit::{TestAgent, TestCluster, eventually};
 
 const SECOND: Duration = Duration::from_secs(1);

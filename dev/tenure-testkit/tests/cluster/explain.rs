@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tenure_agent::reports::explain::{Event, Fate, Gap, KeyExplanation, Unknown, explain, explain_key};
 use tenure_client::{Client, Delete, KeyRange, LeaseId, Options, Put, claim_key, leases::NewLease};
+use tenure_reports::explain::{Event, Fate, Gap, KeyExplanation, Unknown, explain, explain_key};
 use tenure_testkit::{TestCluster, simulate};
 use tokio::time::{Instant, sleep};
 

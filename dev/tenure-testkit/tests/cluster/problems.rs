@@ -5,11 +5,11 @@ mod jobs;
 use std::{ops::Range, time::Duration};
 
 use serde_json::{Value, json};
-use tenure_agent::reports::problems;
 use tenure_client::{
     KeyRange, LeaseId, Put,
     leases::{KeyValue, NewLease},
 };
+use tenure_reports::problems;
 use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, simulate};
 use tokio::time::{Instant, sleep};
 

@@ -6,7 +6,13 @@ use crate::{Complaints, judge};
 
 const REASON: &str = "crates/tenure-client/src/error/reason.rs";
 const SERVER: &str = "crates/tenure-server/src/edge/errors.rs";
-const CALLERS: [&str; 3] = ["crates/tenure-client/src/", "crates/tenure-agent/src/", "crates/tenure/src/"];
+const CALLERS: [&str; 5] = [
+    "crates/tenure-client/src/",
+    "crates/tenure-agent/src/",
+    "crates/tenure-reports/src/",
+    "crates/tenure-daemon/src/",
+    "crates/tenure/src/",
+];
 
 /// Variables, fields and methods with these names hold errors or their texts.
 const ERRORS: [&str; 7] = ["error", "err", "message", "why", "reason", "refusal", "cancel_reason"];

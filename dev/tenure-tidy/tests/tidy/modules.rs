@@ -194,19 +194,18 @@ fn files_import_downwards_only() {
 const PROTOCOLS: [&str; 4] = ["api", "consul", "dns", "xds"];
 
 fn imports_between_protocols(repository: &Repository) -> Complaints {
-    let modules = crates(repository).remove("crates/tenure-agent").unwrap_or_default();
-    let uses = uses(&modules).remove(&vec!["serve"]).unwrap_or_default();
+    let modules = crates(repository).remove("crates/tenure-daemon").unwrap_or_default();
+    let uses = uses(&modules).remove(&vec![]).unwrap_or_default();
     let mut complaints = Vec::new();
     for protocol in PROTOCOLS {
-        if !modules.contains_key(&vec!["serve", protocol]) {
-            complaints
-                .push(format!("crates/tenure-agent/src/serve has no module {protocol}; update PROTOCOLS"));
+        if !modules.contains_key(&vec![protocol]) {
+            complaints.push(format!("crates/tenure-daemon/src has no module {protocol}; update PROTOCOLS"));
         }
         for (used, file) in
             uses.get(protocol).into_iter().flatten().filter(|(used, _)| PROTOCOLS.contains(used))
         {
             complaints.push(format!(
-                "crates/tenure-agent/src/{file}.rs uses {used}; move what they share into serve/"
+                "crates/tenure-daemon/src/{file}.rs uses {used}; move what they share into another module"
             ));
         }
     }
@@ -217,22 +216,17 @@ fn imports_between_protocols(repository: &Repository) -> Complaints {
 fn the_protocols_of_the_agent_do_not_import_each_other() {
     let with_dns = |code| {
         [
-            ("crates/tenure-agent/src/lib.rs", "mod serve;\n"),
-            ("crates/tenure-agent/src/serve.rs", "mod api;\nmod consul;\nmod dns;\nmod ports;\nmod xds;\n"),
-            ("crates/tenure-agent/src/serve/api.rs", ""),
-            ("crates/tenure-agent/src/serve/consul.rs", ""),
-            ("crates/tenure-agent/src/serve/ports.rs", ""),
-            ("crates/tenure-agent/src/serve/dns.rs", code),
-            ("crates/tenure-agent/src/serve/xds.rs", ""),
+            ("crates/tenure-daemon/src/lib.rs", "mod api;\nmod consul;\nmod dns;\nmod ports;\nmod xds;\n"),
+            ("crates/tenure-daemon/src/api.rs", ""),
+            ("crates/tenure-daemon/src/consul.rs", ""),
+            ("crates/tenure-daemon/src/ports.rs", ""),
+            ("crates/tenure-daemon/src/dns.rs", code),
+            ("crates/tenure-daemon/src/xds.rs", ""),
         ]
     };
     judge(
         imports_between_protocols,
-        &[
-            &with_dns("use super::api::short;\n"),
-            &with_dns("use crate::{serve::{consul::view, ports}};\n"),
-            &[],
-        ],
+        &[&with_dns("use super::api::short;\n"), &with_dns("use crate::{{consul::view, ports}};\n"), &[]],
         &with_dns("use super::ports::bind;\n"),
     );
 }

@@ -1,10 +1,9 @@
 //! The thresholds and timers of checks.
 
+use tenure_testenv::timeline::Timeline;
+
 use super::{Phase::*, *};
-use crate::{
-    services::{CheckSpec, probe::script::Script},
-    tests::Timeline,
-};
+use crate::services::{CheckSpec, probe::script::Script};
 
 const SECOND: Duration = Duration::from_secs(1);
 

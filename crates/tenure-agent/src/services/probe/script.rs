@@ -2,7 +2,7 @@
 
 use std::future::pending;
 
-use crate::tests::Timeline;
+use tenure_testenv::timeline::Timeline;
 
 #[derive(Debug, Clone)]
 pub(in crate::services) struct Script {

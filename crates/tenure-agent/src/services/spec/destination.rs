@@ -7,7 +7,7 @@ use crate::services::instance::endpoint;
 
 /// The parts of a target. Its texts are percent-encoded, as in a URL.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Destination {
+pub struct Destination {
     pub(in crate::services) uses_tls: bool,
     /// `user` or `user:password`
     pub(in crate::services) login: Option<String>,
@@ -21,9 +21,9 @@ pub(crate) struct Destination {
 
 /// What a check connects to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Server {
+pub struct Server {
     /// Without brackets.
-    pub(crate) host: String,
+    pub host: String,
     pub(in crate::services) port: u16,
     pub(in crate::services) uses_tls: bool,
     /// `user:password`
@@ -111,7 +111,7 @@ impl Destination {
     }
 
     /// Completes the destination with the address and port of the service.
-    pub(crate) fn server(&self, address: &str, port: Option<u16>) -> Result<Server, CheckError> {
+    pub fn server(&self, address: &str, port: Option<u16>) -> Result<Server, CheckError> {
         let host = match &*self.host {
             "" => address.into(),
             host => percent_decode_str(host).decode_utf8_lossy(),
@@ -129,7 +129,7 @@ impl Destination {
 
 impl Server {
     /// `host:port`
-    pub(crate) fn endpoint(&self) -> String {
+    pub fn endpoint(&self) -> String {
         endpoint(&self.host, self.port)
     }
 }

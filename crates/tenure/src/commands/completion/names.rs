@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
-use tenure_agent::reports::names::{self, Kind};
+use tenure_reports::names::{self, Kind};
 use tokio::time::timeout;
 
 use crate::{cli::Cli, global::Global, print::shell::printable};

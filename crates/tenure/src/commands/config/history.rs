@@ -7,8 +7,8 @@ use tenure_agent::config::{
     ConfigError, ConfigSet, DirectEdit, Document, HistoryEntry, Order,
     items::{diff, leaves},
 };
-use tenure_agent::reports::override_history;
 use tenure_client::Client;
+use tenure_reports::override_history;
 
 use super::{author, mask::Mask, names, print_diff, published};
 use crate::{

@@ -1,11 +1,9 @@
 //! `tenure config history --overrides` and `--expired`: list the values that items had for a limited time.
 
 use anyhow::Result;
-use tenure_agent::{
-    config::{ConfigSet, Expired, items::plain},
-    reports::override_history::{self, RecordedOverride},
-};
+use tenure_agent::config::{ConfigSet, Expired, items::plain};
 use tenure_client::Client;
+use tenure_reports::override_history::{self, RecordedOverride};
 use tenure_text::show::rough;
 
 use super::cells;

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_agent::reports::{
+use tenure_client::{Client, LeaseId, leases::ListRequest};
+use tenure_reports::{
     ReportError,
     explain::{Fate, explain_key, find},
     locks,
 };
-use tenure_client::{Client, LeaseId, leases::ListRequest};
 
 use crate::{
     cli,

@@ -1,14 +1,12 @@
 //! `tenure lease get`: shows the details of one lease.
 
 use anyhow::Result;
-use tenure_agent::{
-    reports::{
-        explain::Unknown,
-        leases::{self, Live},
-    },
+use tenure_client::{Client, ClientError, LeaseId, leases::Lease};
+use tenure_reports::{
+    explain::Unknown,
+    leases::{self, Live},
     view::first_key,
 };
-use tenure_client::{Client, ClientError, LeaseId, leases::Lease};
 use tenure_text::show::{left, rough};
 
 use super::{not_found, rows};

@@ -4,11 +4,11 @@
 use std::{collections::BTreeSet, thread, time::Duration};
 
 use anyhow::{Result, anyhow};
-use tenure_agent::reports::explain::Cause;
 use tenure_client::{
     AnyGrant, Client, ClientError, Hold, KeepAlive, LeaseId, Loss,
     leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
+use tenure_reports::explain::Cause;
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,

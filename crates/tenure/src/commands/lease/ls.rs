@@ -1,11 +1,11 @@
 //! `tenure lease ls`: lists the leases that match the user's filters.
 
 use anyhow::Result;
-use tenure_agent::{reports::leases, view::first_key};
 use tenure_client::{
     Client, LeaseId,
     leases::{ListRequest, State},
 };
+use tenure_reports::{leases, view::first_key};
 
 use super::rows::{self, Table};
 use crate::{

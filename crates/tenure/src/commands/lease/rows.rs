@@ -2,11 +2,11 @@
 
 use std::{io, time::Duration};
 
-use tenure_agent::view::{Text, first_key};
 use tenure_client::{
     LeaseId,
     leases::{Cause, Claim, Lease, State},
 };
+use tenure_reports::view::{Text, first_key};
 use tenure_text::show::{left, ordinal, rough};
 
 use crate::{

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 
 use anyhow::Result;
-use tenure_agent::view::{Text, first_key};
 use tenure_client::{
     Client, LeaseId,
     leases::{Lease, ListRequest},
 };
+use tenure_reports::view::{Text, first_key};
 
 use super::{not_found, rows};
 use crate::{

@@ -7,13 +7,13 @@ use std::{
 };
 
 use anyhow::Result;
-use tenure_agent::{
-    reports::explain::{Cause, find},
-    view::first_key,
-};
 use tenure_client::{
     Client, LeaseChanges, LeaseId,
     leases::{Lease, State, WatchRequest},
+};
+use tenure_reports::{
+    explain::{Cause, find},
+    view::first_key,
 };
 
 use super::{not_found, rows};

@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_agent::reports::{
+use tenure_client::Client;
+use tenure_reports::{
     explain::Name,
     locks::{Broken, Taken, Target, break_lock},
 };
-use tenure_client::Client;
 
 use crate::{
     cli,

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 use bytes::Bytes;
-use tenure_agent::reports::locks::{self, Queue};
 use tenure_client::Client;
+use tenure_reports::locks::{self, Queue};
 
 use crate::{
     commands::lease,

@@ -7,15 +7,14 @@ use anyhow::Result;
 use bytes::Bytes;
 use tenure_agent::{
     config::{self, ConfigSet},
-    cron,
-    serve::CONSUL_PREFIX,
-    services, web_session,
+    cron, services, web_session,
 };
 use tenure_client::{
     Client, KeyRange,
     authpb::{Permission, permission::Type},
     lock_key_ranges,
 };
+use tenure_daemon::CONSUL_PREFIX;
 
 use super::print_permissions;
 use crate::{

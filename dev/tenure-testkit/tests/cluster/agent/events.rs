@@ -1,10 +1,10 @@
 //! Pages and streams of the timeline, while agents and members fail.
 
 use serde_json::Value;
-use tenure_agent::reports::events::filter::{Moment, period};
-use tenure_agent::reports::events::{Follower, Masking};
 use tenure_client::events::ListEventsRequest;
 use tenure_client::leases::NewLease;
+use tenure_reports::events::filter::{Moment, period};
+use tenure_reports::events::{Follower, Masking};
 use tenure_testkit::{TestCluster, in_time, simulate};
 use tokio::time::sleep;
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use tenure_agent::serve::Settings;
+use tenure_daemon::Settings;
 use tenure_testkit::{TestAgent, TestCluster, eventually, simulate};
 
 use super::{HOUR, SECOND, all_are, ids, register, wait_for_ids, with_ttl};

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use tenure_agent::reports::explain::explain;
 use tenure_client::KeyRange;
+use tenure_reports::explain::explain;
 use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, eventually, simulate};
 use tokio::time::sleep;
 

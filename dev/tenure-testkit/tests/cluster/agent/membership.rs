@@ -3,10 +3,10 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use tenure_agent::serve::Settings;
 use tenure_agent::services;
 use tenure_client::leases::{Lease, ListRequest};
 use tenure_client::{Client, KeyRange, LeaseId, Options};
+use tenure_daemon::Settings;
 use tenure_testkit::{SMALL_QUOTA, TestAgent, TestCluster, eventually, eventually_within, simulate};
 use tokio::time::sleep;
 

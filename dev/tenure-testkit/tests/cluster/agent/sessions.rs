@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tenure_agent::reports::explain::explain;
 use tenure_client::LeaseId;
 use tenure_client::leases::ListRequest;
+use tenure_reports::explain::explain;
 use tenure_testkit::{Reply, Request, TestAgent, TestCluster, eventually, simulate};
 use tokio::time::sleep;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::json;
-use tenure_agent::serve::Role;
+use tenure_daemon::Role;
 use tenure_testkit::{Request, TestAgent, TestCluster, eventually, simulate};
 
 use super::with_ttl;

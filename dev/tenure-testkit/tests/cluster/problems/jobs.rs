@@ -2,11 +2,9 @@
 
 use std::{future::pending, time::Duration};
 
-use tenure_agent::{
-    cron::{self, Job, Missed, Schedule, Stop},
-    reports::jobs::{self, Outcome},
-};
+use tenure_agent::cron::{self, Job, Missed, Schedule, Stop};
 use tenure_client::{Client, events::ListEventsRequest};
+use tenure_reports::jobs::{self, Outcome};
 use tenure_testkit::simulate;
 use tokio::time::{Instant, sleep};
 

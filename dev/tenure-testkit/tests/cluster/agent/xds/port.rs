@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use hyper::http::request::Builder;
 use serde_json::json;
-use tenure_agent::serve::{Agent, Listen, Role, Settings};
+use tenure_daemon::{Agent, Listen, Role, Settings};
 use tenure_testkit::{TestAgent, TestCluster, eventually, in_time, simulate};
 use tenure_xds::proto::{self, DiscoveryRequest};
 use tenure_xds::{Kind, NAME_COUNT_MAX, TOKEN_KEY};

@@ -1,0 +1,374 @@
+//! Maintains the list of *nodes*, Consul's term for the machines of agents and of external services. A running agent has a key that is
+//! attached to its own lease, and a record that outlives it.
+//!
+//! An agent joins the list at its start. That of `tenure dev` waits until it is needed, and that of a console only reads the list.
+
+mod join;
+mod name;
+mod removal;
+mod roster;
+
+use std::{
+    collections::BTreeSet,
+    convert::Infallible,
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicBool},
+    time::Duration,
+};
+
+use tenure_agent::services::{
+    KeyChanges,
+    node::{NODES, NODES_AND_RECORDS, NodeRecord},
+};
+use tenure_client::{Cache, CacheFollower, Client, LeaseId};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use self::roster::Roster;
+use super::{
+    copies::{
+        catalog::Catalog,
+        history::{self, KeyHistory},
+        index::{Positions, Source},
+    },
+    local::Local,
+    problem::{Problem, Result},
+    settings::Settings,
+};
+pub(super) use crate::records::member::{Member, MemberStatus, Members};
+pub(super) use tenure_agent::services::node::Node;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The server logs each refusal. A caller who needs the list ends this pause.
+const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(600);
+
+/// How long a request waits until the copy shows its write.
+const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Why an agent asks its program to stop it; see [`Agent::ended`](super::Agent::ended).
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Ending {
+    /// A caller has asked it to leave.
+    #[error("the agent has left the cluster")]
+    Left,
+    /// Another running agent has its name.
+    #[error(
+        "the agent at {address:?} already runs as the node {node:?}; give each agent its own --node and --state-dir"
+    )]
+    NameInUse { node: String, address: String },
+}
+
+pub(super) struct Nodes {
+    client: Client,
+    local: Arc<Local>,
+    catalog: Arc<Catalog>,
+    ttl: Duration,
+    /// See [`Settings::is_node`].
+    is_node: bool,
+    /// Whether a caller has needed the list. Each new need sends it again.
+    is_needed: watch::Sender<bool>,
+    /// The lease of this node, or why it has none. `None` until that is known.
+    own: watch::Sender<Option<Result<LeaseId>>>,
+    /// From the loss of this node's lease until the agent reaches the cluster again.
+    loss: watch::Sender<Option<Problem>>,
+    roster: Mutex<Roster>,
+    /// Whether the agent's user may read only the keys of running agents.
+    lacks_records: watch::Sender<bool>,
+    /// See [`Node::lacks_sessions`].
+    lacks_sessions: AtomicBool,
+    /// The revision of `roster`, or 0 before the first read.
+    revision: watch::Sender<i64>,
+    members: watch::Sender<Members>,
+    /// See [`Nodes::pin_own`].
+    is_own_pinned: watch::Sender<bool>,
+    is_leaving: watch::Sender<bool>,
+    pub(super) ending: watch::Sender<Option<Ending>>,
+}
+
+impl Nodes {
+    pub(super) fn new(
+        client: Client,
+        local: &Arc<Local>,
+        catalog: &Arc<Catalog>,
+        settings: &Settings,
+    ) -> Nodes {
+        Nodes {
+            client,
+            local: Arc::clone(local),
+            catalog: Arc::clone(catalog),
+            ttl: settings.ttl,
+            is_node: settings.is_node(),
+            is_needed: watch::Sender::new(!settings.joins_lazily),
+            lacks_sessions: AtomicBool::new(false),
+            own: watch::Sender::new(None),
+            loss: watch::Sender::new(None),
+            roster: Mutex::default(),
+            lacks_records: watch::Sender::default(),
+            revision: watch::Sender::default(),
+            members: watch::Sender::default(),
+            is_own_pinned: watch::Sender::default(),
+            is_leaving: watch::Sender::default(),
+            ending: watch::Sender::default(),
+        }
+    }
+
+    /// Waits until this node is in the list.
+    pub(super) async fn join(&self) -> Result<()> {
+        if let Some(ending) = &*self.ending.borrow() {
+            return Err(Problem::unavailable(ending));
+        }
+        if !self.is_node {
+            return Err(Problem::forbidden("this agent is no node; use `tenure agent`"));
+        }
+        let mut own = self.own.subscribe();
+        if !matches!(*own.borrow_and_update(), Some(Ok(_))) {
+            self.is_needed.send_replace(true);
+            own.changed().await.expect("`self` has the sender");
+        }
+        own.borrow().clone().expect("it never becomes unknown again").map(drop)
+    }
+
+    /// Like [`Nodes::join`], but it does not try again after a failure.
+    pub(super) async fn join_once(&self) {
+        if self.own.borrow().is_none() {
+            let _ = self.join().await;
+        }
+    }
+
+    /// Waits until this node is in the list, or only a full store keeps it out. It does not cause the agent to join.
+    pub(super) async fn until_joined(&self) {
+        let has_joined = |own: &Result<_>| own.as_ref().err().is_none_or(Problem::is_store_full);
+        let _ = self.own.subscribe().wait_for(|own| own.as_ref().is_some_and(has_joined)).await;
+    }
+
+    /// Whether this node is in the list.
+    pub(super) fn has_joined(&self) -> bool {
+        matches!(*self.own.borrow(), Some(Ok(_)))
+    }
+
+    /// Returns once this node has lost its lease. Then the sessions that depend on it may end.
+    pub(super) async fn until_lost(&self) -> Problem {
+        let mut loss = self.loss.subscribe();
+        let lost = loss.wait_for(Option::is_some).await;
+        lost.ok().and_then(|loss| loss.clone()).expect("it was waited for")
+    }
+
+    /// The last copy, with the nodes that have failed or left.
+    pub(super) fn members(&self) -> Members {
+        self.members.borrow().clone()
+    }
+
+    /// Fails if the members have no metadata because the agent may not read it.
+    pub(super) fn require_records(&self) -> Result<()> {
+        if *self.lacks_records.borrow() {
+            return Err(Problem::forbidden(
+                "the agent's user may not read the metadata of nodes; allow /consul/, and restart the agent",
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn member(&self, name: &str) -> Option<Arc<Member>> {
+        crate::records::member::find(&self.members.borrow(), name).cloned()
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Members> {
+        self.members.subscribe()
+    }
+
+    /// Shows saved members until the cluster has answered. They decide nothing about sessions or names.
+    pub(super) fn restore(&self, saved: Vec<Member>) {
+        if *self.revision.borrow() == 0 {
+            let names = saved.iter().map(|member| member.record.name.to_lowercase()).collect();
+            self.publish(saved.into_iter().map(Arc::new), names);
+        }
+    }
+
+    /// While it is pinned, this agent's node is shown as alive, with its current address and checks. Call it again when they change.
+    pub(super) fn pin_own(&self, is_pinned: bool) {
+        if self.is_own_pinned.send_replace(is_pinned) || is_pinned {
+            let members =
+                if *self.revision.borrow() == 0 { self.members().to_vec() } else { self.roster().members() };
+            self.publish(members.into_iter(), [self.local.node.name.to_lowercase()].into());
+        }
+    }
+
+    fn pinned(&self, member: Arc<Member>) -> Arc<Member> {
+        if !*self.is_own_pinned.borrow() || member.record.name != self.local.node.name {
+            return member;
+        }
+        let checks = self.local.node_checks().borrow().clone();
+        let mut own = Member { status: MemberStatus::Alive, checks, ..Member::clone(&member) };
+        own.record.address = self.local.node.address.get().to_owned();
+        Arc::new(own)
+    }
+
+    /// Waits until the first read has succeeded or failed, unless saved members are shown.
+    pub(super) async fn until_read(&self) {
+        if self.members().is_empty() {
+            let mut own = self.own.subscribe();
+            tokio::select! {
+                () = self.wait_for_revision(1) => {}
+                _ = own.wait_for(Option::is_some) => {}
+            }
+        }
+    }
+
+    /// Waits briefly until the copy has a change of a node that was made at this revision.
+    pub(super) async fn wait_for_revision(&self, revision: i64) {
+        let _ = timeout(VISIBLE_WAIT_MAX, self.until_revision(revision)).await;
+    }
+
+    async fn until_revision(&self, revision: i64) {
+        let _ = self.revision.subscribe().wait_for(|reached| *reached >= revision).await;
+    }
+
+    /// The running agent with this name.
+    pub(super) fn find(&self, name: &str) -> Option<Node> {
+        Some(self.roster().entry(name).agent?.value)
+    }
+
+    /// All running agents.
+    pub(super) fn agents(&self) -> Vec<Node> {
+        self.roster().agents().cloned().collect()
+    }
+
+    /// The records of all stopped agents.
+    pub(super) fn stopped(&self) -> Vec<NodeRecord> {
+        self.roster().members().iter().filter(|one| one.is_down()).map(|one| one.record.clone()).collect()
+    }
+
+    /// Whether this is the first running agent in the list that may end sessions. It does so for the whole cluster. If a full store keeps
+    /// all agents out of the list, each counts as the first.
+    pub(super) fn is_first(&self) -> bool {
+        match (&*self.own.borrow(), self.roster().agents().find(|agent| !agent.lacks_sessions)) {
+            (Some(Ok(lease)), Some(first)) => lease.0 == first.lease,
+            (Some(Err(problem)), None) => problem.is_store_full(),
+            _ => false,
+        }
+    }
+
+    /// [`Nodes::is_first`] also depends on this. It changes after the list.
+    pub(super) fn subscribe_to_own(&self) -> watch::Receiver<Option<Result<LeaseId>>> {
+        self.own.subscribe()
+    }
+
+    /// Runs until the agent leaves, or is refused.
+    pub(super) async fn run(self: Arc<Self>) {
+        let mut is_leaving = self.is_leaving.subscribe();
+        let holder = tokio::select! {
+            holder = self.keep_taking_part() => holder,
+            _ = is_leaving.wait_for(|is_leaving| *is_leaving) => return,
+        };
+        self.give_way(holder).await;
+    }
+
+    /// Returns the other agent that has this one's name.
+    async fn keep_taking_part(&self) -> Node {
+        let mut is_needed = self.is_needed.subscribe();
+        loop {
+            let problem = match self.take_part().await {
+                Ok(holder) => return holder,
+                Err(problem) => problem,
+            };
+            // A full store or a missing permission must not keep the instances from being renewed.
+            if self.is_node && !problem.is_unavailable() && self.local.admission.grant() {
+                tracing::warn!(
+                    error = %problem,
+                    "cannot list this node, so a second agent with its name is not refused; a role gets the permission with \
+                     `tenure role allow --node`"
+                );
+            }
+            let is_forbidden = problem.is_forbidden();
+            if is_forbidden {
+                self.restore(Vec::new());
+                // It then has the indexes of an agent that has found no nodes.
+                self.catalog.list().advance([(Source::Nodes, Positions::default())]);
+            }
+            is_needed.mark_unchanged();
+            let was_listed = matches!(self.own.send_replace(Some(Err(problem.clone()))), Some(Ok(_)));
+            if was_listed || !problem.is_unavailable() {
+                self.loss.send_replace(Some(problem).filter(Problem::is_unavailable));
+            }
+            sleep(RETRY_PAUSE).await;
+            if is_forbidden {
+                let _ = timeout(RETRY_PAUSE_FORBIDDEN, is_needed.changed()).await;
+            }
+        }
+    }
+
+    async fn take_part(&self) -> Result<Node> {
+        let open = |prefix| self.client.cache(prefix).max_stale(Duration::MAX).open();
+        let (copy, has_records) = match open(NODES_AND_RECORDS).await {
+            Err(error) if error.is_permission_denied() => (open(NODES).await?, false),
+            copy => (copy?, true),
+        };
+        self.lacks_records.send_replace(!has_records);
+        let mut changes = copy.follow();
+        let prefix = if has_records { NODES_AND_RECORDS } else { NODES };
+        let history = KeyHistory::start(&self.client, prefix, Source::Nodes);
+        self.update(&copy, &mut changes, &history).await?;
+        self.loss.send_replace(None);
+        tokio::select! {
+            Err(problem) = self.follow(&copy, changes, &history) => Err(problem),
+            holder = self.join_and_stay(has_records), if self.is_node => holder,
+        }
+    }
+
+    async fn follow(
+        &self,
+        copy: &Cache,
+        mut changes: CacheFollower,
+        history: &KeyHistory,
+    ) -> Result<Infallible> {
+        loop {
+            tokio::select! {
+                () = changes.changed() => {}
+                () = history.until_complete(), if !history.is_complete() => {}
+            }
+            self.update(copy, &mut changes, history).await?;
+        }
+    }
+
+    async fn update(&self, copy: &Cache, changes: &mut CacheFollower, history: &KeyHistory) -> Result<()> {
+        let revision = copy.get(NODES).await?.revision;
+        let update = changes.take();
+        // On a runtime with several threads, the copy may have changed in between.
+        let revision = update.written.iter().map(|one| one.mod_revision).fold(revision, i64::max);
+        let mut keys = KeyChanges::default();
+        keys.add(&update, revision);
+        let _ = timeout(history::WAIT_MAX, history.look_up(keys)).await;
+        let names = self.roster().update(&update);
+        let members = self.roster().members();
+        self.publish(members.into_iter(), names);
+        self.catalog.list().advance(history.is_complete().then(|| history.take()));
+        self.revision.send_replace(revision);
+        Ok(())
+    }
+
+    /// `names` are those of the nodes that have changed, in lower case.
+    fn publish(&self, members: impl Iterator<Item = Arc<Member>>, mut names: BTreeSet<String>) {
+        if *self.revision.borrow() == 0 {
+            names.extend(self.members().iter().map(|saved| saved.record.name.to_lowercase()));
+        }
+        let members: Members = members.map(|member| self.pinned(member)).collect();
+        if self.members() == members {
+            return;
+        }
+        let old = self.members.send_replace(Arc::clone(&members));
+        let [old, new] =
+            [&old, &members].map(|all| all.iter().map(|one| (&one.record, one.status, &one.checks)));
+        // After an outage, the agent's own node gets a new lease and new revisions. That alone wakes no query.
+        if *self.is_own_pinned.borrow() && old.eq(new) {
+            self.catalog.list().drop_responses();
+        } else {
+            self.catalog.list().note_change_of_nodes(&names);
+        }
+    }
+
+    fn roster(&self) -> MutexGuard<'_, Roster> {
+        self.roster.lock().expect("nothing panics while it is locked")
+    }
+}
