@@ -10,8 +10,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
 // Test for these errors with [errors.Is].
@@ -206,15 +204,6 @@ func isFinalRefusal(err error) bool {
 func isLockWait(err error) bool {
 	locked, isLocked := errors.AsType[*LockedError](err)
 	return isLocked && locked.lockWait != ""
-}
-
-// isHeld says whether a grant was refused because its resource is held. HeldBy does not tell: it is missing if the holder has just
-// ended, or is a key without a lease.
-func isHeld(refusal *tenurepb.Refusal) bool {
-	if refusal.Reason == "" { // An older server.
-		return codes.Code(refusal.Code) == codes.FailedPrecondition && strings.HasPrefix(refusal.Message, "resource ")
-	}
-	return refusal.Reason == "RESOURCE_HELD"
 }
 
 // cancellation restores the error for which the server has cancelled a watch.

@@ -12,15 +12,13 @@ import (
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
-func TestTheMessageOfARefusalCountsOnlyWithoutAReason(t *testing.T) {
+func TestTheReasonOfARefusalCountsAndNotItsMessage(t *testing.T) {
 	for _, test := range []struct {
 		reason, message string
 		isLocked        bool
 	}{
 		{"RESOURCE_HELD", "other words", true},
 		{"A_LATER_REASON", "resource r is closed", false},
-		{"", "resource r is held", true},
-		{"", "parent lease 1 is 64 levels below its root", false},
 	} {
 		refusal := &tenurepb.Refusal{Code: uint32(codes.FailedPrecondition), Reason: test.reason, Message: test.message}
 		if err := refused(Spec{Resource: "r"}, refusal); errors.Is(err, ErrLocked) != test.isLocked {

@@ -283,7 +283,8 @@ func (c *Client) held(id LeaseID) *Lease {
 func refused(spec Spec, refusal *tenurepb.Refusal) error {
 	err := status.Error(codes.Code(refusal.Code), refusal.Message)
 	switch {
-	case isHeld(refusal):
+	case refusal.Reason == "RESOURCE_HELD":
+		// HeldBy is missing if the holder has just ended, or is a key without a lease.
 		return &LockedError{Name: spec.Resource, Holder: refusal.HeldBy.GetHolder()}
 	case code(err) == codes.NotFound && spec.Parent != 0:
 		return &LostError{Lease: spec.Parent, Loss: LeaseEnded, Detail: err}

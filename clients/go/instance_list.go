@@ -181,10 +181,7 @@ func (l *InstanceList) readLate(ctx context.Context) (map[int64]int64, error) {
 	leases, err := l.client.List(ctx, &tenurepb.ListRequest{KeyPrefix: []byte(l.prefix()), State: tenurepb.State_LATE})
 	late := map[int64]int64{}
 	for _, lease := range leases {
-		// Older servers ignore the filter.
-		if lease.State == tenurepb.State_LATE {
-			late[lease.Id] = math.MaxInt64
-		}
+		late[lease.Id] = math.MaxInt64
 	}
 	return late, err
 }

@@ -60,12 +60,10 @@ def test_data_below_a_resource_does_not_hold_it(client):
     [
         ("RESOURCE_HELD", "other words", tenure.ResourceHeld),
         ("A_LATER_REASON", "resource r is closed", tenure.Refused),
-        ("", "resource r is held", tenure.ResourceHeld),
-        ("", "parent lease 1 is 64 levels below its root", tenure.Refused),
         ("CLAIM_EXISTS", "key permission denied/1 already exists", tenure.Refused),
     ],
 )
-def test_the_message_of_a_refusal_counts_only_without_a_reason(reason, message, kind):
+def test_the_reason_of_a_refusal_counts_and_not_its_message(reason, message, kind):
     assert type(of_refusal(Refusal(code=9, reason=reason, message=message))) is kind
 
 

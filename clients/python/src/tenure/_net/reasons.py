@@ -66,11 +66,7 @@ def of_status(endpoint: str, status: Status, *, has_login: bool) -> errors.Tenur
 
 def of_refusal(refusal: leases.Refusal) -> errors.TenureError:
     """The error for one lease of a grant. Its message can contain any words, because it quotes names."""
-    if refusal.reason:
-        is_held = refusal.reason == "RESOURCE_HELD"
-    else:  # An older server.
-        is_held = refusal.code == Code.FAILED_PRECONDITION and refusal.message.startswith("resource ")
-    if is_held:
+    if refusal.reason == "RESOURCE_HELD":
         return errors.ResourceHeld(f"{refusal.message}. To wait for it, use `lock`.")
     if refusal.code == Code.NOT_FOUND:
         return errors.LeaseNotFound(f"{refusal.message}. Open a new session.")

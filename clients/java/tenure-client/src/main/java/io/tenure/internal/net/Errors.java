@@ -131,8 +131,7 @@ public final class Errors {
     }
 
     public static TenureException of(Refusal refusal, ByteString resource) {
-        // Older servers send no reason.
-        if (refusal.getReason().isEmpty() ? refusal.getMessage().startsWith("resource ") : refusal.getReason().equals("RESOURCE_HELD")) {
+        if (refusal.getReason().equals("RESOURCE_HELD")) {
             String holder = refusal.getHeldBy().getHolder();
             return heldBy(holder.isEmpty() ? "someone else" : Arguments.quote(holder), resource);
         }

@@ -65,9 +65,8 @@ final class LateLeases implements ResumableStream.Listener<WatchRequest, WatchRe
     /** Call it before reading the keys, because a late lease that ended in between would look healthy. etcd has no late leases. */
     static CompletableFuture<Set<Long>> read(Core core, Scope scope) {
         ListRequest request = ListRequest.newBuilder().setKeyPrefix(scope.instances).setState(State.LATE).build();
-        // Older servers ignore the filter.
-        CompletableFuture<Set<Long>> ids = core.calls.list(request).thenApply(found -> found.getLeasesList().stream()
-                .filter(lease -> lease.getState() == State.LATE).map(Lease::getId).collect(Collectors.toSet()));
+        CompletableFuture<Set<Long>> ids =
+                core.calls.list(request).thenApply(found -> found.getLeasesList().stream().map(Lease::getId).collect(Collectors.toSet()));
         return Futures.recover(ids, UnsupportedException.class, error -> completedFuture(Collections.emptySet()));
     }
 
