@@ -166,10 +166,6 @@ func (c *claim) wait(ctx context.Context, before *pb.RangeResponse, onlyIfFree b
 		others, revision, err := c.blockers(waiting, delay)
 		delay = nil
 		if err == nil && len(others) == 0 {
-			if isTaken && c.mode == permitted {
-				// Waiters of older Rust clients watch for this write. The permit does not depend on it.
-				_, _ = c.ifClaimExists(waiting, putOp(&pb.PutRequest{Key: c.key, Value: []byte(permitted), IgnoreLease: true}))
-			}
 			return revision, c.lease.Err()
 		} else if err == nil && onlyIfFree {
 			return 0, &LockedError{Name: c.name}

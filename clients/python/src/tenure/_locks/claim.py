@@ -148,10 +148,6 @@ class Claim(Hold):
         watching.add_done_callback(lambda _: self._log_loss_of_lease())
         self.bind(watching)
         self._is_held = True
-        if self.has_waited and self.request.permits:
-            # Waiters of older versions watch for this write. The permit does not depend on it.
-            touch = kv.Put(self.key, self.request.value, keep_lease=True)
-            self._cluster.runner.try_later(self.if_exists([touch._wire]))
 
     async def _blockers(self) -> tuple[list[bytes], int]:
         """The keys that this claim waits for, and the revision of the read."""

@@ -80,10 +80,6 @@ final class Wait {
 
     private void take() {
         claim.hold.check();
-        if (hasWaited && claim.spec.isResizable()) {
-            // Waiters of older Rust clients watch for this write. The permit does not depend on it.
-            claim.ifClaimExists(claim.keys.stream().map(Ops::touch).collect(Collectors.toList()));
-        }
         holds.complete(null);
     }
 
