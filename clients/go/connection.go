@@ -40,7 +40,7 @@ type member struct {
 	etcd    clientv3.KV
 	kv      pb.KVClient
 	watches pb.WatchClient
-	leases  tenurepb.FullLeasesClient
+	leases  tenurepb.LeasesClient
 }
 
 func newMember(c *Client, endpoint string) (*member, error) {
@@ -55,7 +55,7 @@ func newMember(c *Client, endpoint string) (*member, error) {
 	}
 	calls.conn.Load().Connect()
 	m := &member{link: calls, renewals: renewals, idle: make(chan *renewalStream, idleStreamsMax)}
-	m.kv, m.watches, m.leases = pb.NewKVClient(m), pb.NewWatchClient(m), tenurepb.NewFullLeasesClient(m)
+	m.kv, m.watches, m.leases = pb.NewKVClient(m), pb.NewWatchClient(m), tenurepb.NewLeasesClient(m)
 	m.etcd = clientv3.NewKVFromKVClient(m.kv, nil)
 	return m, nil
 }

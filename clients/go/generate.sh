@@ -9,6 +9,3 @@ out="${1:-$here}" module=github.com/tenure/tenure/clients/go
 options="module=$module,Mtenure/v1/calls.proto=$module/tenurepb,Mtenure/v1/upgrades.proto=$module/tenurepb"
 "$here/../../compat/go/protoc.sh" --go_out="$out" --go_opt="$options" --go-grpc_out="$out" --go-grpc_opt="$options" \
 	tenure/v1/{leases,calls,upgrades}.proto
-
-# A method that is added to an interface breaks the mocks of programs. So later methods are only in the interface of all_calls.go.
-perl -0pi -e 's{^\t//.*\n(?:\t//.*\n)*\t(?:GrantHolderOnly|Break)\(ctx .*\n}{}mg' "$out/tenurepb/leases_grpc.pb.go"

@@ -251,11 +251,11 @@ func (c *Client) sendUnheldGrant(ctx context.Context, lease *tenurepb.NewLease) 
 // grantAttempt returns one result for each lease.
 func grantAttempt(leases ...*tenurepb.NewLease) attemptFunc[grantAnswer] {
 	// Older servers ignore fields that they do not know, but refuse these methods.
-	method := tenurepb.FullLeasesClient.Grant
+	method := tenurepb.LeasesClient.Grant
 	if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetHolderOnly) {
-		method = tenurepb.FullLeasesClient.GrantHolderOnly
+		method = tenurepb.LeasesClient.GrantHolderOnly
 	} else if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetReserved) {
-		method = tenurepb.FullLeasesClient.GrantReserved
+		method = tenurepb.LeasesClient.GrantReserved
 	}
 	firstSent := sync.OnceValue(now)
 	return func(ctx context.Context, m *member) (grantAnswer, error) {

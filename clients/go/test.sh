@@ -19,7 +19,7 @@ go vet ./...
 generated="$(mktemp -d)"
 trap 'rm -rf "$generated"' EXIT
 ./generate.sh "$generated"
-diff -ru --exclude all_calls.go tenurepb "$generated/tenurepb" || { echo "error: run clients/go/generate.sh" >&2 && exit 1; }
+diff -ru tenurepb "$generated/tenurepb" || { echo "error: run clients/go/generate.sh" >&2 && exit 1; }
 
 # The test of the guide installs the library from this machine's downloads. It needs more go.mod files than a build does.
 go mod graph >/dev/null

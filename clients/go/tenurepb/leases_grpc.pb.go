@@ -42,12 +42,17 @@ type LeasesClient interface {
 	Grant(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
 	// The same as Grant. Use it if any lease is `reserved`: older servers refuse this call, but their Grant ignores the field.
 	GrantReserved(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
+	// The same as Grant. Use it if any lease is `holder_only` or has a `cache_prefix`, for the same reason.
+	GrantHolderOnly(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
 	// Renews up to 10,000 leases per message. Each message gets one response, in order. It lists only the leases that did not get their full
 	// TTL, that kept their old TTL, that lost their claim, that belong to a cache, or that were not renewed. Of the latter, only `id`
 	// is set.
 	KeepAlive(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveRequest, KeepAliveResponse], error)
 	// Revokes up to 10,000 leases and all their children, in one revision.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeResponse, error)
+	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim. Older servers refuse this
+	// call.
+	Break(ctx context.Context, in *BreakRequest, opts ...grpc.CallOption) (*BreakResponse, error)
 	// Returns a page of the lease table: live leases, or leases that ended recently.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
 	// Returns a page of the resources that have claims, such as locks. Older servers refuse this call.
