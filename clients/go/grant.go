@@ -250,13 +250,6 @@ func (c *Client) sendUnheldGrant(ctx context.Context, lease *tenurepb.NewLease) 
 
 // grantAttempt returns one result for each lease.
 func grantAttempt(leases ...*tenurepb.NewLease) attemptFunc[grantAnswer] {
-	// Older servers ignore fields that they do not know, but refuse these methods.
-	method := tenurepb.LeasesClient.Grant
-	if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetHolderOnly) {
-		method = tenurepb.LeasesClient.GrantHolderOnly
-	} else if slices.ContainsFunc(leases, (*tenurepb.NewLease).GetReserved) {
-		method = tenurepb.LeasesClient.GrantReserved
-	}
 	firstSent := sync.OnceValue(now)
 	return func(ctx context.Context, m *member) (grantAnswer, error) {
 		// The first renewal must not wait for its connection.
@@ -266,7 +259,7 @@ func grantAttempt(leases ...*tenurepb.NewLease) attemptFunc[grantAnswer] {
 			// The response may be that of the first attempt, with the time that remained then.
 			sent = firstSent()
 		}
-		response, err := method(m.leases, ctx, &tenurepb.GrantRequest{Leases: leases})
+		response, err := m.leases.Grant(ctx, &tenurepb.GrantRequest{Leases: leases})
 		if err == nil && len(response.Results) != len(leases) {
 			err = fmt.Errorf("tenure: the server has answered %d grants with %d results", len(leases), len(response.Results))
 		}

@@ -22,6 +22,7 @@ from .revoker import Revoker
 
 # A grant of this many bytes is below the server's default limit for requests.
 GRANT_BYTES_MAX = 1_000_000
+_GRANT = "/tenure.v1.Leases/Grant"
 
 
 @dataclass(frozen=True)
@@ -35,7 +36,7 @@ class GrantSpec:
 
 class _Grant(Write[wire.GrantResponse]):
     def __init__(self, leases: list[wire.NewLease], is_closed: Callable[[], bool]) -> None:
-        super().__init__(_method(leases), wire.GrantRequest(leases=leases), wire.GrantResponse)
+        super().__init__(_GRANT, wire.GrantRequest(leases=leases), wire.GrantResponse)
         # A cancellation needs several turns of the loop to reach an attempt.
         self.is_withdrawn = False
         self._is_closed = is_closed
@@ -158,7 +159,7 @@ class Leases:
         if new.keys:
             # A late copy would write the keys again, after the program has changed or deleted them.
             request = wire.GrantRequest(leases=[new])
-            response = await self.cluster.call_once(_method([new]), request, wire.GrantResponse)
+            response = await self.cluster.call_once(_GRANT, request, wire.GrantResponse)
         else:
             _, response = await self.cluster.grant(_Grant([new], lambda: self._is_closed), with_id=False)
         if response.results[0].HasField("refusal"):
@@ -209,13 +210,6 @@ class Leases:
                 if granting:
                     await asyncio.wait(granting)
                     await self.revoker.send(list(self.revoker.unsettled), "the client was closed", is_own=True)
-
-
-def _method(leases: Sequence[wire.NewLease]) -> str:
-    """Older servers would ignore these fields in `Grant`."""
-    if any(new.holder_only for new in leases):
-        return "/tenure.v1.Leases/GrantHolderOnly"
-    return "/tenure.v1.Leases/GrantReserved" if any(new.reserved for new in leases) else "/tenure.v1.Leases/Grant"
 
 
 def _new_id() -> int:

@@ -46,9 +46,8 @@ public final class LeaseCalls {
     /** The server's limit for the leases in one message. */
     public static final int BATCH_MAX = 10_000;
 
-    private static final Rpc<GrantRequest, GrantResponse> GRANT = grantMethod("Grant");
-    private static final Rpc<GrantRequest, GrantResponse> GRANT_RESERVED = grantMethod("GrantReserved");
-    private static final Rpc<GrantRequest, GrantResponse> GRANT_HOLDER_ONLY = grantMethod("GrantHolderOnly");
+    private static final Rpc<GrantRequest, GrantResponse> GRANT =
+            Rpc.unary("tenure.v1.Leases/Grant", GrantRequest.getDefaultInstance(), GrantResponse.getDefaultInstance());
     private static final Rpc<KeepAliveRequest, KeepAliveResponse> KEEP_ALIVE =
             Rpc.stream("tenure.v1.Leases/KeepAlive", KeepAliveRequest.getDefaultInstance(), KeepAliveResponse.getDefaultInstance());
     private static final Rpc<RevokeRequest, RevokeResponse> REVOKE =
@@ -62,10 +61,6 @@ public final class LeaseCalls {
     public LeaseCalls(Cluster cluster) {
         this.cluster = cluster;
         cluster.loop.onRepair(() -> preparation = Futures.done());
-    }
-
-    private static Rpc<GrantRequest, GrantResponse> grantMethod(String name) {
-        return Rpc.unary("tenure.v1.Leases/" + name, GrantRequest.getDefaultInstance(), GrantResponse.getDefaultInstance());
     }
 
     /** With its own ID, a client can repeat a grant. It is unpredictable, because any user could take it first. */
@@ -192,12 +187,6 @@ public final class LeaseCalls {
 
     private Attempt<GrantResponse> untimedGrant(List<NewLease> leases, String writeId) {
         GrantRequest request = GrantRequest.newBuilder().addAllLeases(leases).build();
-        // Older servers ignore fields that they do not know, but refuse these methods.
-        if (leases.stream().anyMatch(NewLease::getHolderOnly)) {
-            return connection -> connection.send(GRANT_HOLDER_ONLY.withWriteId(writeId), request, cluster.timeout);
-        } else if (leases.stream().anyMatch(NewLease::getReserved)) {
-            return connection -> connection.send(GRANT_RESERVED.withWriteId(writeId), request, cluster.timeout);
-        }
         return connection -> orOnEtcd(connection.send(GRANT.withWriteId(writeId), request, cluster.timeout),
                 () -> EtcdLeases.grant(connection, request, cluster.timeout));
     }
