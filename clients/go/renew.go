@@ -275,7 +275,7 @@ func (c *Client) renew(ctx context.Context, t renewalParams, ids []int64, lastRe
 	if t.setsTTL {
 		request.TtlMs = request.ExpectedTtlMs
 	}
-	hedgeDelay := max(min(lastRemaining/18, time.Second)+serverDelay(t.ttl), renewalPauseMin)
+	hedgeDelay := max(min(lastRemaining/18, time.Second)+delay, renewalPauseMin)
 	firstFailed := make(chan struct{})
 	return hedged(ctx, c, hedgeDelay, timeout, func(ctx context.Context, m *member) (renewal, error) {
 		answer, err := m.renew(ctx, request, delay)

@@ -55,7 +55,7 @@ func (c *Client) grantUnheld(ctx context.Context, request *tenurepb.NewLease) (u
 
 // renewUnheld renews leases with this TTL once, in whichever cluster answers. The server may add the delay, to share an fsync.
 func (c *Client) renewUnheld(ctx context.Context, request *tenurepb.KeepAliveRequest, ttl, delay time.Duration) (renewal, error) {
-	return hedged(ctx, c, min(ttl/18, hedgeDelay)+serverDelay(ttl), c.timeout, func(ctx context.Context, m *member) (renewal, error) {
+	return hedged(ctx, c, min(ttl/18, hedgeDelay)+delay, c.timeout, func(ctx context.Context, m *member) (renewal, error) {
 		return m.renew(ctx, request, delay)
 	})
 }

@@ -64,7 +64,8 @@ class RenewalStreams[A: (wire.KeepAliveResponse, wire.ConfirmResponse)]:
 
         With `may_wait`, the server may delay the first attempt of a renewal, so that it shares an fsync with others.
         """
-        delays_ms = iter([int(server_delay(ttl) * 1000)] if may_wait else [])
+        delay = server_delay(ttl) if may_wait else 0
+        delays_ms = iter([int(delay * 1000)])
         used: set[_RenewalStream[A]] = set()
 
         async def attempt(member: Member) -> tuple[float, A]:
@@ -84,8 +85,7 @@ class RenewalStreams[A: (wire.KeepAliveResponse, wire.ConfirmResponse)]:
             check_cluster(member, response.header.cluster_id, cluster_id or response.header.cluster_id)
             return sent_at, response
 
-        # Older servers ignore the stated delay.
-        hedge_delay = min(max(ttl / 18, 0.01), 1) + server_delay(ttl)
+        hedge_delay = min(max(ttl / 18, 0.01), 1) + delay
         try:
             return await self._cluster.hedge(attempt, hedge_delay, limit, HEDGE_DELAY)
         except Unavailable:

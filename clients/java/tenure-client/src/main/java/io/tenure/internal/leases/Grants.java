@@ -181,7 +181,7 @@ public final class Grants {
     public CompletableFuture<HeldLease> revive(HeldLease lost) {
         long ttl = lost.wantedTtl;
         KeepAliveRequest request = lost.renewalParams().toBuilder().addIds(lost.id).build();
-        return calls.renew(request, lost.clusterId, Renewer.timeouts(ttl, ttl, ttl)).thenApply(answer -> {
+        return calls.renew(request, lost.clusterId, Renewer.timeouts(0, ttl, ttl)).thenApply(answer -> {
             if (answer.response.getRefusedCount() > 0) {
                 throw LeaseCalls.renewalRefused();
             }

@@ -194,7 +194,8 @@ public final class LeaseCalls {
     /** Renews leases with about this TTL once, in whichever cluster answers. The TTL is 0 if it is unknown. */
     public CompletableFuture<Answer<KeepAliveResponse>> renew(KeepAliveRequest request, long ttl) {
         long usual = ttl == 0 ? Clock.FOREVER : ttl;
-        return renew(request, 0, CallTimeouts.ofRenewal(Math.min(usual / 18, 300 * MILLISECOND) + serverDelay(usual), cluster.timeout));
+        long hedgeDelay = Math.min(usual / 18, 300 * MILLISECOND) + request.getMaxDelayMs() * MILLISECOND;
+        return renew(request, 0, CallTimeouts.ofRenewal(hedgeDelay, cluster.timeout));
     }
 
     /** Accepts only an answer of this cluster, unless its ID is 0. Only the first attempt allows the delay in the request, if any. */

@@ -63,8 +63,8 @@ public final class Renewer {
     }
 
     /** The shorter the remaining time in the last answer, the earlier the other members are asked. */
-    public static CallTimeouts timeouts(long ttl, long lastRemaining, long timeout) {
-        return CallTimeouts.ofRenewal(Math.min(lastRemaining / 18, SECOND) + LeaseCalls.serverDelay(ttl), timeout);
+    public static CallTimeouts timeouts(int delayMillis, long lastRemaining, long timeout) {
+        return CallTimeouts.ofRenewal(Math.min(lastRemaining / 18, SECOND) + delayMillis * MILLISECOND, timeout);
     }
 
     void add(HeldLease lease, long sent, long remaining) {
@@ -153,7 +153,8 @@ public final class Renewer {
             request.setMaxDelayMs(LeaseCalls.backgroundDelayMillis(Math.min(ttl, lastRemaining)));
         }
         // An adaptive TTL grows only if the slow answer is awaited.
-        CallTimeouts timeouts = timeouts(ttl, lastRemaining, any.grantSpec.adapts() ? Math.max(timeout, lastRemaining) : timeout);
+        CallTimeouts timeouts =
+                timeouts(request.getMaxDelayMs(), lastRemaining, any.grantSpec.adapts() ? Math.max(timeout, lastRemaining) : timeout);
         Futures.when(calls.renew(request.build(), any.clusterId, timeouts), answer -> apply(leases, ttl, answer), error -> {
             loop.log.warn("a renewal has failed: " + error.getMessage());
             leases.forEach(lease -> failed(lease, error));
