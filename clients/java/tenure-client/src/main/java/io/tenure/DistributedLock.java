@@ -25,9 +25,7 @@ public interface DistributedLock {
      * Returns a semaphore that leaves no key when it is idle. It needs {@link #permits}, and cannot be resized. Callers with different
      * numbers of permits exclude each other.
      */
-    default DistributedLock ephemeral() {
-        throw new UnsupportedOperationException("this lock cannot be ephemeral");
-    }
+    DistributedLock ephemeral();
 
     /** Returns a lock on further names too, up to 64 in all. It has one token. The order of the names cannot cause a deadlock. */
     DistributedLock and(String... names);
@@ -106,9 +104,7 @@ public interface DistributedLock {
      *   <li>On etcd, it waits for a thread of the same client, while another thread of that client waits for it. It then fails within 1 s.
      * </ul>
      */
-    default ThreadLock asUpgradableLock() {
-        return asJavaLock();
-    }
+    ThreadLock asUpgradableLock();
 
     /** Changes the stored number of permits of the semaphore. If it decreases, holders keep their permits until they release them. */
     default void resize(int permits) {

@@ -16,9 +16,7 @@ public interface HeldLock extends Held, AutoCloseable {
      * Returns the fencing token for one of the lock's names. It differs from {@link #token()} only if the thread has acquired the names in
      * {@linkplain DistributedLock#asUpgradableLock several calls}.
      */
-    default long token(String name) {
-        return token();
-    }
+    long token(String name);
 
     /** Returns another handle for this acquisition. The lock is released when all its handles are closed. */
     HeldLock reenter();
