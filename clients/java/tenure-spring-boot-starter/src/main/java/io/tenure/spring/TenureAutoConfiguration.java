@@ -17,7 +17,7 @@ import org.springframework.core.env.Environment;
 
 /** Creates the client from {@link TenureProperties}, and enables {@link TenureLock}. The start does not wait for the cluster. */
 @AutoConfiguration
-@EnableConfigurationProperties({TenureProperties.class, ShutdownProperties.class})
+@EnableConfigurationProperties(TenureProperties.class)
 @Import(LockAdviceConfiguration.class)
 public final class TenureAutoConfiguration {
     TenureAutoConfiguration() {}
@@ -35,10 +35,9 @@ public final class TenureAutoConfiguration {
     @Bean(destroyMethod = "")
     @ConditionalOnMissingBean
     @ConditionalOnProperty(name = "tenure.enabled", matchIfMissing = true)
-    Tenure tenure(TenureProperties properties, ShutdownProperties shutdown, Environment environment, ObjectProvider<SslBundles> bundles,
+    Tenure tenure(TenureProperties properties, Environment environment, ObjectProvider<SslBundles> bundles,
             ObjectProvider<TenureBuilderCustomizer> customizers, ClientCloser closer) {
         TenureBuilder builder = properties.toBuilder(environment.getProperty("spring.application.name"), bundles::getObject);
-        builder.closeTimeout(shutdown.closeTimeout());
         customizers.orderedStream().forEach(customizer -> customizer.customize(builder));
         return closer.closeLast(builder.build());
     }

@@ -27,6 +27,7 @@ import org.springframework.boot.ssl.SslManagerBundle;
  * @param password Password of the user.
  * @param holder Name that people see in the lease table. The default is the name of the application, with that of its host.
  * @param requestTimeout How long a request is tried. It does not limit the wait for a lock.
+ * @param closeTimeout How long a shutdown waits for annotated methods and leader loops. The locks of those that continue expire.
  * @param sessionTtl How long others wait for locks after a crash of this application. It does not apply to web sessions.
  * @param reserveSessions Whether only this user and the role root may renew and revoke the session of the locks.
  * @param ssl Certificates for TLS.
@@ -42,6 +43,7 @@ public record TenureProperties(
         @DefaultValue("") String password,
         @DefaultValue("") String holder,
         @DefaultValue("5s") Duration requestTimeout,
+        @DefaultValue("10s") Duration closeTimeout,
         @DefaultValue("10s") Duration sessionTtl,
         boolean reserveSessions,
         @DefaultValue Ssl ssl,
@@ -60,6 +62,7 @@ public record TenureProperties(
         TenureBuilder builder = Tenure.builder()
                 .endpoints(endpoints)
                 .requestTimeout(requestTimeout)
+                .closeTimeout(closeTimeout)
                 .sessionTtl(sessionTtl)
                 .reserveSessions(reserveSessions)
                 .holder(holder.isEmpty() ? Objects.requireNonNullElseGet(application, Program::name) + "@" + Program.host() : holder);

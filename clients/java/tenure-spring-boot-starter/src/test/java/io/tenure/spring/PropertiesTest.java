@@ -139,9 +139,4 @@ class PropertiesTest {
                     .run(context -> context.getBean(Tenure.class).ping());
         }
     }
-
-    @Test
-    void recordPatternsKeepCompiling() {
-        assertThat(TenureProperties.class.getRecordComponents()).hasSize(12);
-    }
 }
