@@ -12,7 +12,7 @@ import (
 )
 
 // Active returns a comparison that holds if the lease is active, and has more than this time left on the server. A negative time counts
-// as 0. The lease can belong to any holder that the user may see. On older servers, the comparison never holds.
+// as 0. The lease can belong to any holder that the user may see. On etcd, the comparison never holds.
 func Active(id LeaseID, left time.Duration) clientv3.Cmp {
 	return clientv3.Compare(clientv3.Version(fmt.Sprintf("\x00lease/%x", uint64(id))), ">", max(left, 0).Milliseconds())
 }

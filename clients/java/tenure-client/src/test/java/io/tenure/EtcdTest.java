@@ -170,10 +170,10 @@ class EtcdTest {
     }
 
     @Test
-    void errorsAllowForAnEarlyTenure() {
-        String server = "etcd or an early version of Tenure";
+    void errorsSayThatTheServerIsEtcd() {
+        String server = "the server is etcd";
         try (Lease lease = tenure.grant(LeaseSpec.ttl(ofMinutes(30)))) {
-            ServerFixture.assertFails(UnsupportedException.class, server, () -> lease.txn().put("early", "").commit());
+            ServerFixture.assertFails(UnsupportedException.class, server, () -> lease.txn().put("refused", "").commit());
             ServerFixture.assertFails(UnsupportedException.class, server, () -> tenure.grant(LeaseSpec.childOf(lease)));
         }
     }

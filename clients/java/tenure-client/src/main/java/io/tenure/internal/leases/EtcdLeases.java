@@ -40,8 +40,7 @@ final class EtcdLeases {
     private EtcdLeases() {}
 
     static UnsupportedException unsupported() {
-        return new UnsupportedException("the server is etcd or an early version of Tenure, and has only single leases with a fixed TTL; "
-                + "this call needs a current version of Tenure");
+        return new UnsupportedException("the server is etcd, which has only single leases with a fixed TTL; this call needs Tenure");
     }
 
     /** The TTL is rounded up to seconds. */

@@ -103,8 +103,7 @@ public final class LeaseHandle extends Handle implements Lease {
         if (claim != null) {
             return claim.commit(txn);
         } else if (core.calls.isEtcd()) {
-            throw new UnsupportedException("the server is etcd or an early version of Tenure, and has no transactions on leases; "
-                    + "use the transaction of a lock");
+            throw new UnsupportedException("the server is etcd, which has no transactions on leases; use the transaction of a lock");
         }
         TxnRequest guarded = TxnRequest.newBuilder().addCompare(Ops.leaseIsActive(lease.id, 0)).addSuccess(Ops.nested(txn)).build();
         return core.store.commit(guarded).thenApply(response -> {

@@ -13,7 +13,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * Tracks whether one connection supports write IDs. The cluster keeps a record, the receipt, of each write with an ID, so that it does not
- * apply a retry twice. etcd, its gRPC proxy and older members do not support this.
+ * apply a retry twice. etcd and its gRPC proxy do not support this.
  */
 final class Receipts {
     static final Rpc<Empty, Empty> STATUS =

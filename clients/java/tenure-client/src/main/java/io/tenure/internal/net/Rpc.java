@@ -44,7 +44,7 @@ public final class Rpc<Q, R> {
         return id.isEmpty() ? this : withHeader("tenure-write-id", id);
     }
 
-    /** Asks for empty responses while the stream is quiet. Older servers send none. */
+    /** Asks for empty responses while the stream is quiet. A proxy that drops the metadata prevents them. */
     public Rpc<Q, R> withHeartbeats() {
         return withHeader(Stream.HEARTBEATS.name(), "true");
     }

@@ -58,7 +58,7 @@ public final class TxnStreams {
         if (!fits(request, Connection.IDLE_STREAMS_MAX)) {
             return connection.send(Rpc.TXN, request.getTxn(), timeout);
         }
-        // Behind a proxy, a new stream can reach an older member.
+        // Behind a proxy, a new stream can reach a server that lacks this method, such as etcd.
         return Futures.recover(sendOnStream(request, timeout), UnsupportedException.class, error -> run(request, timeout));
     }
 
