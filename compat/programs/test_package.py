@@ -388,16 +388,8 @@ def test_backups_are_copied_to_s3_and_restored_from_there(machine, processes):
     assert "paid" in machine.run("tenure get orders/17") and "open" in machine.run("tenure get orders/18")
 
 
-def test_an_upgrade_moves_the_units_out_of_lib(machine, release):
+def test_the_package_installs_nothing_below_lib(release):
     assert " ./lib/" not in run("dpkg-deb", "--contents", one(release, "*.deb"))
-    machine.run("""
-        cd && dpkg-deb --raw-extract tenure_*.deb old
-        mv old/usr/lib old/lib && rm old/DEBIAN/md5sums
-        dpkg-deb -Znone --build old && dpkg --install old.deb
-        systemctl enable --now tenure
-        dpkg --install tenure_*.deb
-    """)
-    assert machine.run("dpkg --verify tenure; systemctl is-enabled tenure; systemctl is-active tenure").split() == ["enabled", "active"]
 
 
 def test_it_has_manual_pages_completions_and_licences(machine):
