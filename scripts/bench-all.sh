@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the benchmarks of docs/reference/benchmarks.md one after the other, with one program. It takes over two hours.
+# Runs the benchmarks of docs/internals/benchmarks.md one after the other, with one program. It takes over two hours.
 #
 #   scripts/bench-all.sh DIR [PART…]
 #

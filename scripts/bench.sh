@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compares the performance of Tenure and etcd, and writes the results as Markdown tables. docs/reference/benchmarks.md shows
+# Compares the performance of Tenure and etcd, and writes the results as Markdown tables. docs/internals/benchmarks.md shows
 # them. Each workload runs on two new servers on this machine. They use free loopback ports, and keep their data in one
 # temporary directory, so on the same disk.
 #
@@ -73,7 +73,7 @@ usage() {
 		              results of workloads that do not run, so --only can repeat some
 		  --no-run    measure nothing, and only use the saved results
 		  --out       file for the Markdown tables with all figures and goals (default: standard output)
-		  --docs      also rewrite the results in docs/reference/benchmarks.md, and its chart
+		  --docs      also rewrite the results in docs/internals/benchmarks.md, and its chart
 
 		The default run takes 25 minutes. The exit code is 1 if a workload failed or missed a goal.
 
@@ -522,6 +522,6 @@ markdown() { echo "$setups" && echo && "$load" bench report "${documents[@]}"; }
 if [ -n "$out" ]; then markdown >"$out"; else markdown; fi
 if [ -n "$docs" ]; then
 	[ "$(wc -l <<<"$setups")" -eq 1 ] || refuse "the page needs results of one day and machine, but these are mixed:"$'\n'"$setups"
-	"$load" bench report "${documents[@]}" --page "$root/docs/reference/benchmarks.md" --setup "$setups"
+	"$load" bench report "${documents[@]}" --page "$root/docs/internals/benchmarks.md" --setup "$setups"
 fi
 [ ${#missed[@]} -eq 0 ] || { say "failed or missed a goal: ${missed[*]}" && exit 1; }

@@ -1,4 +1,4 @@
-// Compares the locks of this package with etcd's concurrency.Mutex, for docs/reference/benchmarks.md.
+// Compares the locks of this package with etcd's concurrency.Mutex, for docs/internals/benchmarks.md.
 
 package tenure_test
 

@@ -540,7 +540,7 @@ pub struct Watch {
 #[command(after_help = "\
 Examples:
   tenure bench report results/*.json > results.md
-  tenure bench report results/*.json --page docs/reference/benchmarks.md   # as scripts/bench.sh --docs does")]
+  tenure bench report results/*.json --page docs/internals/benchmarks.md   # as scripts/bench.sh --docs does")]
 pub struct Report {
     /// Files written by --json or -o json
     #[arg(required = true, value_name = "FILE")]

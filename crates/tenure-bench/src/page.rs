@@ -1,4 +1,4 @@
-//! `bench report --page`: writes the results of `scripts/bench.sh` into `docs/reference/benchmarks.md`, with a chart. Every statement about the
+//! `bench report --page`: writes the results of `scripts/bench.sh` into `docs/internals/benchmarks.md`, with a chart. Every statement about the
 //! results is derived from them, so that none becomes wrong after the next run. The first server is Tenure, the second is etcd.
 
 mod chart;
@@ -274,7 +274,7 @@ mod tests {
         let runs = script.lines().filter(|line| line.starts_with("run") || line.starts_with("restart "));
         let names = runs.filter(|line| !line.contains("()")).filter_map(|line| line.split(' ').nth(1));
         assert_eq!(names.collect::<BTreeSet<_>>(), workloads());
-        let page = read("docs/reference/benchmarks.md");
+        let page = read("docs/internals/benchmarks.md");
         assert!(page.contains(BEGIN) && page.contains(END));
     }
 
