@@ -1,4 +1,4 @@
-"""What the tests of the Helm chart share: the commands of its pages, and load on a release."""
+"""What the tests of the Helm chart share: the commands of its page, and load on a release."""
 
 import json
 import re
@@ -17,7 +17,6 @@ from waiting import wait_for
 ROOT = Path(__file__).parents[2]
 CHART = ROOT / "deploy" / "helm" / "tenure"
 PAGE = ROOT / "docs" / "operations" / "kubernetes.md"
-AGENT, RECOVERY, UPGRADES = (PAGE.with_name(f"kubernetes-{name}.md") for name in ("agent", "recovery", "upgrades"))
 MEMBERS = ["tenure-0", "tenure-1", "tenure-2"]
 UPGRADE = "helm upgrade tenure deploy/helm/tenure -f values.yaml"
 # Helm 4's default wait can end before its caches have synced, and then fails or returns early (helm/helm#32608). This one polls.

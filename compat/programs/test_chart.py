@@ -1,4 +1,4 @@
-"""The Helm chart, and the commands of docs/operations/kubernetes.md. test_chart_*.py have those of its other pages.
+"""The Helm chart, and the commands of docs/operations/kubernetes.md. test_chart_*.py have those of its later sections.
 kubelet.py runs the pods, without a container engine.
 
 The tests use no image, scheduler, storage driver, cluster DNS or kube-proxy. So they do not cover pod placement, resource limits, updates
@@ -14,7 +14,7 @@ import subprocess
 import pytest
 import yaml
 
-from chart import CHART, MEMBERS, PAGE, RECOVERY, SMALL_FILES, UPGRADE, blocks, full_values, keys, prepare, tenure, voters, write_values
+from chart import CHART, MEMBERS, PAGE, SMALL_FILES, UPGRADE, blocks, full_values, keys, prepare, tenure, voters, write_values
 from processes import run
 from waiting import wait_for
 
@@ -325,7 +325,7 @@ def test_the_two_steps_of_helm_template_render_each_object_once():
 
 
 def test_the_examples_for_monitoring_match_the_objects():
-    (monitor, _), ((rule,),) = map(yaml.safe_load_all, blocks("On Kubernetes", PAGE.with_name("prometheus.md")))
+    (monitor, _), ((rule,),) = map(yaml.safe_load_all, blocks("On Kubernetes", PAGE.with_name("monitoring.md")))
     objects = rendered(full_values())
     pods = [found["spec"]["template"] for (kind, _), found in objects.items() if kind in ("StatefulSet", "Deployment", "Job")]
     (pod,) = (pod for pod in pods if monitor["spec"]["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items())
@@ -408,10 +408,8 @@ def test_no_page_lets_kubectl_wait_for_the_deletion_of_a_member():
     assert deletions and [line for line in deletions if "--wait=false" not in line] == []
 
 
-@pytest.mark.parametrize(
-    ("page", "heading", "next_step"), [(PAGE, "If the installation fails", "rollout status"), (RECOVERY, "Replace a member", "member add")]
-)
-def test_a_repair_waits_for_the_old_pod_even_if_kubectl_fails_once(tmp_path, page, heading, next_step):
+@pytest.mark.parametrize(("heading", "next_step"), [("If the installation fails", "rollout status"), ("Replace a member", "member add")])
+def test_a_repair_waits_for_the_old_pod_even_if_kubectl_fails_once(tmp_path, heading, next_step):
     stand_ins = f"""
         cd {tmp_path}; touch calls; helm() {{ :; }}; sleep() {{ :; }}
         kubectl() {{
@@ -420,7 +418,7 @@ def test_a_repair_waits_for_the_old_pod_even_if_kubectl_fails_once(tmp_path, pag
             case $(grep -c ^get calls) in 1) return 1 ;; 2) echo deletionTimestamp ;; esac
         }}
     """
-    run("bash", "-euo", "pipefail", "-c", stand_ins + blocks(heading, page)[0])
+    run("bash", "-euo", "pipefail", "-c", stand_ins + blocks(heading)[0])
     before, _ = (tmp_path / "calls").read_text().split(next_step)
     assert len(re.findall("^get ", before, re.M)) == 3
 

@@ -1,4 +1,4 @@
-"""The commands of docs/operations/kubernetes-agent.md. test_chart.py says what is not covered."""
+"""The commands for agents in docs/operations/kubernetes.md. test_chart.py says what is not covered."""
 
 import json
 import socket
@@ -7,7 +7,7 @@ import subprocess
 import pytest
 import yaml
 
-from chart import AGENT, PAGE, agent_pod, asked_names, blocks, curl, full_values, install, keys, reissue, tenure
+from chart import PAGE, agent_pod, asked_names, blocks, curl, full_values, install, keys, reissue, tenure
 from processes import run
 from sandboxes import GATEWAY
 from waiting import wait_for
@@ -17,7 +17,7 @@ from waiting import wait_for
 def token(plane, kubelet, request):
     """Installs the release, and returns curl's options for the admin token. Its parameter has more values for the agent."""
     install(plane, agent={**full_values()["agent"], "dns": True, **getattr(request, "param", {})})
-    return ["--header", "Tenure-Token: " + plane.sh(*blocks("The console", AGENT))]
+    return ["--header", "Tenure-Token: " + plane.sh(*blocks("The console"))]
 
 
 @pytest.fixture
@@ -55,7 +55,7 @@ def test_the_agent_serves_the_console_checks_pods_and_keeps_its_instances(plane,
     assert keys(plane, "/services/") == {"/services/web/web-1@tenure-agent"}
 
     reissue(plane, "https", asked_names("tlsSecret"))
-    plane.sh(*blocks("Restart", AGENT))
+    plane.sh(*blocks("Restart the agents"))
     main = agent_pod(kubelet)
     assert not old.runs[-1].running() and registered(plane, kubelet, token) == ["web-1"]
     wait_for("the check to pass after the restart", lambda: web(main.address))
@@ -68,7 +68,7 @@ def test_the_agent_serves_the_console_checks_pods_and_keeps_its_instances(plane,
     assert plane.sh(f"{inside} cat /etc/tenure/client/tls.key") == (plane.directory / "certs/agent.key").read_text()
 
     # This does with the PodMonitor what Prometheus would.
-    _, monitor = yaml.safe_load_all(blocks("On Kubernetes", PAGE.with_name("prometheus.md"))[0])
+    _, monitor = yaml.safe_load_all(blocks("On Kubernetes", PAGE.with_name("monitoring.md"))[0])
     for pod, endpoint in zip((main, agent_pod(kubelet, "spare")), monitor["spec"]["podMetricsEndpoints"], strict=True):
         assert monitor["spec"]["selector"]["matchLabels"].items() <= pod.metadata["labels"].items()
         assert (pod.spec["containers"][0]["ports"][0]["name"], "https") == (endpoint["port"], endpoint["scheme"])
@@ -109,11 +109,11 @@ def test_a_dead_node_takes_neither_the_api_nor_dns_nor_the_registrations(plane, 
     assert registered(plane, kubelet, token) == ["web-1"]
     wait_for("the check to pass", lambda: web(new.address))
 
-    plane.sh(*blocks("Give up the volume", AGENT))
+    plane.sh(*blocks("Give up the volume"))
     assert registered(plane, kubelet, token) == []
 
 
-SOONER = yaml.safe_load(blocks("Make instances critical sooner", AGENT)[0])["agent"]
+SOONER = yaml.safe_load(blocks("Make instances critical sooner")[0])["agent"]
 
 
 @pytest.mark.parametrize("token", [SOONER], ids=["critical_after"], indirect=True)
@@ -126,10 +126,10 @@ def test_replaced_pods_leave_no_nodes_and_a_dead_agent_has_critical_instances(pl
         nodes = {node["Node"]: node["Address"] for node in get("catalog/nodes") if node["Node"].startswith("tenure-agent")}
         return nodes == {"tenure-agent": agent_pod(kubelet).address, spare.metadata["name"]: spare.address}
 
-    plane.sh(*blocks("Programs for Consul", AGENT))
+    plane.sh(*blocks("Programs for Consul"))
     wait_for("both nodes", has_only_current_nodes)
     node_id = get("catalog/node/tenure-agent")["Node"]["ID"]
-    plane.sh(*blocks("Restart", AGENT))
+    plane.sh(*blocks("Restart the agents"))
     wait_for("the nodes of the new pods", has_only_current_nodes)
     assert get("catalog/node/tenure-agent")["Node"]["ID"] == node_id
     wait_for("the check to pass", lambda: get("health/service/web?passing"))
@@ -140,6 +140,6 @@ def test_replaced_pods_leave_no_nodes_and_a_dead_agent_has_critical_instances(pl
     wait_for("the instance to turn critical", lambda: not get("health/service/web?passing"))
     assert len(get("health/service/web")) == 1
 
-    plane.sh(*blocks("Give up the volume", AGENT))
+    plane.sh(*blocks("Give up the volume"))
     wait_for("the node of the agent without a volume", has_only_current_nodes)
     assert get("catalog/node/tenure-agent")["Node"]["ID"] != node_id

@@ -6,7 +6,7 @@ import re
 import pytest
 import yaml
 
-from chart import MEMBERS, UPGRADE, UPGRADES, blocks, install, tenure, voters, write_values
+from chart import MEMBERS, UPGRADE, blocks, install, tenure, voters, write_values
 
 CORE = "/api/v1/namespaces/default"
 
@@ -31,7 +31,7 @@ def release(plane):
 def test_a_failed_growth_is_rolled_back(plane, kubelet):
     install(plane, members=1, agent={}, backup={})
     plane.sh(f"{UPGRADE} --set members=3")
-    plane.sh(*blocks("Go back", UPGRADES))
+    plane.sh(*blocks("Go back"))
     assert list(voters(plane)) == ["tenure-0"]
     tenure(plane, "put greeting hello")
 
@@ -39,7 +39,7 @@ def test_a_failed_growth_is_rolled_back(plane, kubelet):
 def test_a_rollback_does_not_return_a_running_cluster_to_maintenance(plane, kubelet):
     install(plane, members=1, agent={}, backup={})
     plane.sh(f"{UPGRADE} --set maintenance=true --wait; {UPGRADE} --wait")
-    assert "tenure-rollback" in plane.refusal(*blocks("Go back", UPGRADES))
+    assert "tenure-rollback" in plane.refusal(*blocks("Go back"))
     tenure(plane, "put greeting hello")
 
 

@@ -1,4 +1,4 @@
-"""The commands of docs/operations/kubernetes-recovery.md. test_chart.py says what is not covered."""
+"""The commands for backups and recovery in docs/operations/kubernetes.md. test_chart.py says what is not covered."""
 
 import shutil
 import subprocess
@@ -8,10 +8,8 @@ import yaml
 
 from chart import (
     MEMBERS,
-    RECOVERY,
     UNINSTALL,
     UPGRADE,
-    UPGRADES,
     WAIT_FOR_BACKUPS,
     agent_pod,
     asked_names,
@@ -51,7 +49,7 @@ def test_backups_are_pruned_and_restore_a_cluster_that_lost_two_volumes(plane, k
     backdate(first, [*old, foreign])
 
     tenure(plane, "put shop/before x")
-    plane.sh(*blocks("Backups", RECOVERY))
+    plane.sh(*blocks("Backups"))
     tenure(plane, "put shop/after x")
     *kept, newest = sorted(volume.glob("tenure_*"))
     assert kept == [*old[3:], first] and foreign.exists()
@@ -71,7 +69,7 @@ def test_backups_are_pruned_and_restore_a_cluster_that_lost_two_volumes(plane, k
     assert sorted(volume.glob("tenure_*")) == [*kept, newest]
     assert len(kubelet.pod("tenure-0").runs) == 1
 
-    plane.sh("".join(blocks("Restore a backup", RECOVERY)))
+    plane.sh("".join(blocks("Restore a backup")))
     assert sorted(voters(plane)) == MEMBERS
     assert keys(plane, "shop/") == {"shop/before"}
     wait_for("the agent to use the new cluster", lambda: curl(plane, agent_pod(kubelet).address, "/health"))
@@ -83,13 +81,13 @@ def test_a_restore_adds_tls(plane, kubelet):
     plane.sh(blocks("Install")[2])
     tenure(plane, "put shop/before x")
     plane.sh(WAIT_FOR_BACKUPS)
-    plane.sh(*blocks("Backups", RECOVERY))
+    plane.sh(*blocks("Backups"))
 
     write_values(plane, agent={})
     with pytest.raises(subprocess.CalledProcessError) as failure:
-        plane.sh(blocks("Upgrade and restart", UPGRADES)[0])
+        plane.sh(blocks("Upgrade and restart")[0])
     assert "#add-tls-later" in failure.value.stderr
-    plane.sh("".join(blocks("Restore a backup", RECOVERY)))
+    plane.sh("".join(blocks("Restore a backup")))
     assert plane.sh("kubectl exec tenure-0 -- tenure -o json member list").count("https://") == 2 * len(MEMBERS)
     assert keys(plane, "shop/") == {"shop/before"}
 
@@ -102,7 +100,7 @@ def test_backups_of_hours_days_and_weeks_are_kept(plane, kubelet):
     kept = ["20000201T12", "20000131T12", "20000126T12", "20000119T12"]
     backdate(first, [first.with_name(f"tenure_{time}0000Z.backup") for time in (*kept, "20000201T11", "20000125T12", "20000112T12")])
     first.unlink()
-    plane.sh(*blocks("Backups", RECOVERY))
+    plane.sh(*blocks("Backups"))
     assert sorted(path.name[7:18] for path in first.parent.glob("tenure_2000*")) == sorted(kept)
 
 
@@ -110,7 +108,7 @@ def test_backups_are_copied_to_s3_and_restore_a_release_that_lost_all_volumes(pl
     # Pods can reach this address of the test's own loopback interface.
     run("ip", "address", "replace", "10.244.0.2/32", "dev", "lo")
     s3 = S3(plane.processes, f"10.244.0.2:{free_port()}")
-    settings, create_secret, upload, fetch = blocks("Copy backups to S3", RECOVERY)
+    settings, create_secret, upload, fetch = blocks("Copy backups to S3")
     settings = settings.replace("https://s3.example.com", s3.endpoint).replace("=KEY", f"={ACCESS_KEY_ID}")
     (plane.directory / "s3.env").write_text(settings.replace("=SECRET", f"={SECRET_ACCESS_KEY}"))
     backup = {"enabled": True, "keep": 1, **yaml.safe_load(upload)}
@@ -122,7 +120,7 @@ def test_backups_are_copied_to_s3_and_restore_a_release_that_lost_all_volumes(pl
     (volume / "tenure-2_20990101T000000Z.backup").write_text("of another release")
     plane.sh(f"{create_secret}{UPGRADE} --wait; {WAIT_FOR_BACKUPS}")
     tenure(plane, "put shop/before x")
-    plane.sh(*blocks("Backups", RECOVERY))
+    plane.sh(*blocks("Backups"))
     assert [name.partition("_")[0] for name in s3.objects()] == ["tenure/tenure-before-upgrade", "tenure/tenure", "tenure/tenure"]
 
     plane.sh('kubectl patch secret tenure-s3 -p \'{"stringData": {"RCLONE_CONFIG_S3_SECRET_ACCESS_KEY": "wrong"}}\'')
@@ -132,7 +130,7 @@ def test_backups_are_copied_to_s3_and_restore_a_release_that_lost_all_volumes(pl
     plane.sh(f"kubectl delete job failing --cascade=foreground; {UNINSTALL}")
     plane.sh("kubectl delete pvc,configmap -l app.kubernetes.io/instance=tenure")
     plane.sh("helm install tenure deploy/helm/tenure -f values.yaml --set maintenance=true --wait")
-    _, _, restore, start = blocks("Restore a backup", RECOVERY)
+    _, _, restore, start = blocks("Restore a backup")
     # Other settings of this machine could lead rclone to another server.
     plane.sh("unset ${!AWS_*} ${!RCLONE_*} XDG_CONFIG_HOME\n" + fetch + restore.replace(" ".join(MEMBERS), "tenure-0") + start)
     assert keys(plane, "shop/") == {"shop/before"}
@@ -149,8 +147,8 @@ def test_one_surviving_member_restores_the_cluster_with_its_passwords(plane, kub
     tenure(plane, f"put shop/before x --lease {lease} {own}")
     lose_volumes(plane, "tenure-1", "tenure-2")
 
-    stop, _, restore, start = blocks("Restore a backup", RECOVERY)
-    plane.sh(stop + "".join(blocks("Recover from one member", RECOVERY)))
+    stop, _, restore, start = blocks("Restore a backup")
+    plane.sh(stop + "".join(blocks("Recover from one member")))
     assert sorted(path.name for path in kubelet.volume("tenure", "data-tenure-0").iterdir()) == ["data", "lost+found"]
     plane.sh(restore + start)
     assert sorted(voters(plane)) == MEMBERS
@@ -173,7 +171,7 @@ def test_one_member_with_passwords_starts_from_a_backup_and_survives_a_reinstall
     plane.sh("kubectl create secret generic root --from-literal username=root --from-literal password=secret")
     command = "helm install tenure deploy/helm/tenure -f values.yaml --wait"
     plane.sh(f"{command} --set maintenance=true")
-    _, _, restore, start = blocks("Restore a backup", RECOVERY)
+    _, _, restore, start = blocks("Restore a backup")
     plane.sh(restore.replace(" ".join(MEMBERS), "tenure-0") + start)
     assert keys(plane, "greeting") == {"greeting"}
 

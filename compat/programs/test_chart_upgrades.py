@@ -1,4 +1,7 @@
-"""The commands of docs/operations/kubernetes-upgrades.md, and upgrades from the previous chart. test_chart.py says what is not covered."""
+"""The commands for upgrades in docs/operations/kubernetes.md, and upgrades from the previous chart.
+
+test_chart.py says what is not covered.
+"""
 
 import json
 import re
@@ -10,12 +13,10 @@ import yaml
 
 from chart import (
     MEMBERS,
-    RECOVERY,
     ROOT,
     SMALL_FILES,
     UNINSTALL,
     UPGRADE,
-    UPGRADES,
     WAIT_FOR_BACKUPS,
     Load,
     agent_pod,
@@ -83,7 +84,7 @@ def test_restarts_an_upgrade_and_a_lost_volume_lose_no_write_and_no_lease(plane,
     assert not re.findall(r"WARN.*(?:TENURE_|ETCD_|/var/lib/tenure).*", kubelet.pod("tenure-0").runs[0].stderr.read_text())
     load = Load(plane, kubelet)
 
-    upgrade, restart = blocks("Upgrade and restart", UPGRADES)
+    upgrade, restart = blocks("Upgrade and restart")
     write_values(plane, image=NEXT)
     for script in (restart, upgrade):
         old = [kubelet.pod(name) for name in MEMBERS]
@@ -101,7 +102,7 @@ def test_restarts_an_upgrade_and_a_lost_volume_lose_no_write_and_no_lease(plane,
     wait_for("the budget to protect the other members", lambda: not evict(plane, "tenure-0", "?dryRun=All"))
     assert evict(plane, "tenure-2", "?dryRun=All")
 
-    plane.sh(*blocks("Replace a member", RECOVERY))
+    plane.sh(*blocks("Replace a member"))
     replaced = voters(plane)
     assert [name for name in MEMBERS if replaced[name] != original[name]] == ["tenure-2"] and len(replaced) == 3
     wait_for("the budget to allow an eviction", lambda: evict(plane, "tenure-0", "?dryRun=All"))
@@ -121,7 +122,7 @@ def test_locks_and_writes_continue_while_dns_answers_are_cached(plane, kubelet, 
 
     old = [kubelet.pod(name) for name in MEMBERS]
     if way == "restart":
-        plane.sh(blocks("Upgrade and restart", UPGRADES)[1])
+        plane.sh(blocks("Upgrade and restart")[1])
     for name, pod in zip(MEMBERS, old, strict=True):
         if way == "drain":
             wait_for(f"the eviction of {name}", lambda: evict(plane, name))
@@ -171,7 +172,7 @@ def test_an_upgrade_takes_a_backup_first_and_is_refused_while_a_member_is_down(p
 
     write_values(plane, agent={})
     assert "members are down: tenure-2." in plane.refusal(UPGRADE)
-    plane.sh(*blocks("If a member is down", UPGRADES))
+    plane.sh(*blocks("If a member is down"))
     assert kubelet.pod("tenure-0") is first and keys(plane, "shop/") == {"shop/before"}
     plane.sh(UPGRADE)
     assert len(list(backup.parent.glob("tenure-before-upgrade_*"))) == 2 and not backup.exists()
@@ -189,8 +190,8 @@ def test_a_canary_goes_first_and_the_upgrade_can_be_undone(plane, kubelet, pytes
     kubelet.images["registry.example.com/tenure:0.1.0"] = program("tenure", pytestconfig.getoption("previous"))
     install(plane)
     tenure(plane, "put shop/before x")
-    hold, canary, finish = blocks("Try a new version on one member", UPGRADES)
-    upgrade, _ = blocks("Upgrade and restart", UPGRADES)
+    hold, canary, finish = blocks("Try a new version on one member")
+    upgrade, _ = blocks("Upgrade and restart")
     write_values(plane, image=NEXT, **yaml.safe_load(hold))
 
     plane.sh(canary)
@@ -202,7 +203,7 @@ def test_a_canary_goes_first_and_the_upgrade_can_be_undone(plane, kubelet, pytes
     if pytestconfig.getoption("previous"):
         assert tenure(plane, "status")["formats_held"] == (PREVIOUS_ENTRY_FORMAT < CURRENT_ENTRY_FORMAT)
 
-    plane.sh(blocks("Go back", UPGRADES)[0].replace("rollback tenure", "rollback tenure 1"))
+    plane.sh(blocks("Go back")[0].replace("rollback tenure", "rollback tenure 1"))
     assert tags(map(kubelet.pod, MEMBERS)) == ["0.1.0"] * 3 and keys(plane, "shop/") == {"shop/before", "shop/after"}
     plane.sh(upgrade + finish)
     assert not tenure(plane, "status")["formats_held"]
@@ -217,12 +218,12 @@ def test_the_cluster_grows_and_shrinks_under_load_with_only_the_names_of_values_
     assert "tenure-0" in plane.sh("kubectl exec tenure-0 -- tenure member list --endpoints tenure.tenure.svc:2379")
     load = Load(plane, kubelet)
 
-    grow, shrink = blocks("Change the number of members", UPGRADES)
+    grow, shrink = blocks("Change the number of members")
     write_values(plane, agent={}, clusterDomain=kubelet.domain, members=5)
     plane.sh(grow)
     assert len(voters(plane)) == 5
 
-    assert "tenure-rollback" in plane.refusal(*blocks("Go back", UPGRADES))
+    assert "tenure-rollback" in plane.refusal(*blocks("Go back"))
     assert "from 5 members" in kubelet.pods("job-name", "tenure-rollback")[0].runs[0].stderr.read_text()
     assert plane.sh("kubectl get statefulset tenure -o jsonpath={.spec.replicas}") == "5"
     history = json.loads(plane.sh("helm history tenure -o json"))
@@ -231,7 +232,7 @@ def test_the_cluster_grows_and_shrinks_under_load_with_only_the_names_of_values_
     plane.sh(f"helm rollback tenure {deployed}")
 
     write_values(plane, agent={}, clusterDomain=kubelet.domain)
-    plane.sh(shrink + "".join(blocks("Replace a member", RECOVERY)))
+    plane.sh(shrink + "".join(blocks("Replace a member")))
     assert sorted(voters(plane)) == MEMBERS
     load.assert_nothing_is_lost()
 
@@ -257,7 +258,7 @@ def test_a_release_of_the_previous_chart_keeps_its_values_and_registrations(plan
         for warning in ("memory limit of 1Gi", "volume of 768Mi", "volume of 1Gi", "request of 512Mi"):
             assert warning in notes
     assert list(json.loads(curl(plane, agent_pod(kubelet).address, "/v1/agent/services", *token))) == ["web-1"]
-    plane.sh(WAIT_FOR_BACKUPS + "\n" + "".join(blocks("Backups", RECOVERY)))
+    plane.sh(WAIT_FOR_BACKUPS + "\n" + "".join(blocks("Backups")))
     assert len(list(kubelet.volume("tenure", "tenure-backups").glob("tenure_*"))) == 1
 
     # Neither is a reinstallation on the old volumes refused.

@@ -15,7 +15,8 @@ PAGE = Path(__file__).parents[2] / "docs" / "operations" / "moving-from-etcd.md"
 
 @pytest.mark.parametrize("member_count", [1, 3])
 def test_the_guide_moves_to_tenure_and_back(processes, member_count):
-    there, back = PAGE.read_text().split("\n## Go back\n")
+    there, rest = PAGE.read_text().split("\n## Go back\n")
+    back, _, _ = rest.partition("\n## ")
     cluster = Cluster(processes, "etcd", members(member_count))
     for member in cluster.members:
         program(cluster, member).parent.mkdir()

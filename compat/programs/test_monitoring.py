@@ -25,7 +25,6 @@ REPOSITORY = Path(__file__).parents[2]
 MONITORING = REPOSITORY / "deploy/monitoring"
 PAGE = "docs/operations/monitoring.md"
 TEXT = (REPOSITORY / PAGE).read_text()
-SETUP = (REPOSITORY / "docs/operations/prometheus.md").read_text()
 RULES = {rule["alert"]: rule for group in yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"] for rule in group["rules"]}
 DASHBOARD = json.loads((MONITORING / "dashboard.json").read_text())
 QUOTA_BYTES = 1_000_000
@@ -54,7 +53,7 @@ class Monitored:
             *("--tls-cert=certs/web-1.pem", "--tls-key=certs/web-1.key", "--require-tokens", "--read-token-file=read-token"),
         )
 
-        config = yaml.safe_load(re.search(r"```yaml\n(.*?)```", SETUP, re.DOTALL)[1])
+        config = yaml.safe_load(re.search(r"```yaml\n(.*?)```", TEXT, re.DOTALL)[1])
         config["global"] = {"evaluation_interval": "1s"}
         for job, targets in zip(config["scrape_configs"], (self.cluster.addresses, [self.agent]), strict=True):
             job.update(scrape_interval="2s", static_configs=[{"targets": targets}])

@@ -20,7 +20,7 @@ from s3 import ACCESS_KEY_ID, BUCKET, S3, SECRET_ACCESS_KEY
 from waiting import wait_for
 
 ROOT = Path(__file__).parents[2]
-BACKUPS = "scheduled-backups"
+BACKUPS = "backup"
 JAVA_MODULES = ("client", "lock4j", "spring-boot-starter")
 UNITS = ("tenure", "tenure-agent")
 # The scripts need the user's cache, which the fixture `environment` removes.
@@ -335,7 +335,7 @@ def test_the_timer_rotates_backups(machine):
         "root 600",
     ]
     assert "*:00:00" in machine.unit("tenure-backup.timer", "TimersCalendar")
-    assert "backup written" in machine.run("exec 2>&1\n" + commands("Back up", page="backup"))
+    assert "backup written" in machine.run("exec 2>&1\n" + commands("Back up", page=BACKUPS))
 
     machine.run("""
         mkdir /etc/systemd/system/tenure-backup.timer.d && cd $_

@@ -49,7 +49,7 @@ pub fn cert(command: &Cert, out: &mut Out) -> Result<()> {
         Cert::Member(args) => {
             add(args.members.iter().map(Subject::Member), args.renew, &args.options, out)?;
             if !args.renew {
-                print::note("note: docs/operations/securing.md shows how to add a member");
+                print::note("note: docs/operations/cluster.md shows how to add a member");
             }
             Ok(())
         }

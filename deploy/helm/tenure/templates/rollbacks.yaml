@@ -36,7 +36,7 @@ spec:
             - |
               members={{ .Values.members }} url={{ $peerUrl }}
               refuse() {
-                echo "error: $1 would stop the cluster. See docs/operations/kubernetes-upgrades.md#go-back" >&2
+                echo "error: $1 would stop the cluster. See docs/operations/kubernetes.md#go-back" >&2
                 exit 1
               }
               [ "${URL:-$url}" = $url ] || refuse "changing the peer URLs from $URL to $url"

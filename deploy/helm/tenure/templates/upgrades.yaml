@@ -1,6 +1,6 @@
 {{- /* Refuses upgrades that would stop a running cluster. */}}
 {{- with include "tenure.running" . | fromYaml }}
-  {{- $page := "docs/operations/kubernetes-upgrades.md" }}
+  {{- $page := "docs/operations/kubernetes.md" }}
   {{- $old := int .members }}
   {{- $new := int $.Values.members }}
   {{- /* Members that have never found each other have no data and no quorum to lose. */}}

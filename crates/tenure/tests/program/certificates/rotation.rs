@@ -1,4 +1,4 @@
-//! Runs the commands of docs/operations/rotating-the-ca.md on a cluster with an agent, a writer and a holder of a lock.
+//! Runs the commands of "Rotate the CA" in docs/operations/security.md on a cluster with an agent, a writer and a holder of a lock.
 
 use std::{
     collections::BTreeSet,
@@ -12,7 +12,7 @@ use crate::harness::{
     Process, TENURE, Weight, done, free_port, program, require_programs, reserve, run, wait_for,
 };
 
-const PAGE: &str = include_str!("../../../../../docs/operations/rotating-the-ca.md");
+const PAGE: &str = include_str!("../../../../../docs/operations/security.md");
 
 impl Shell {
     /// Returns whether the script succeeded, and its output.
@@ -92,7 +92,9 @@ fn the_ca_is_rotated_without_an_outage() {
     let mut holder = Process::start(shell.command("lock run a --ttl 30s -- sleep 1000"));
     holder.stderr.wait_for("acquired");
 
-    let blocks = PAGE.split("```bash\n").skip(1).map(|rest| rest.split_once("```").expect("its end").0);
+    let (_, rest) = PAGE.split_once("\n## Rotate the CA\n").expect("the section");
+    let section = rest.split_once("\n## ").map_or(rest, |(section, _)| section);
+    let blocks = section.split("```bash\n").skip(1).map(|rest| rest.split_once("```").expect("its end").0);
     let [trust, look, renew, remove, check] = blocks.collect::<Vec<_>>()[..] else { panic!("five blocks") };
     let step = |script| {
         let (is_done, said) = shell.bash(script);
