@@ -26,8 +26,8 @@ curl() {
     [
         ("agent.md", "# The agent", ['"Status":"passing"', "1 1 8080 7f000001.addr.dc1.consul."]),
         ("agent.md", "## Select instances", ["api-2"]),
-        ("consul-keys.md", "# Consul's keys and locks", ['truehello["app/greeting"]']),
-        ("consul-keys.md", "## Locks", ['true{"Key":"app/leader","LockIndex":1}\ntrue']),
+        ("integrations.md", "## Consul's keys", ['truehello["app/greeting"]']),
+        ("integrations.md", "## Consul's locks", ['true{"Key":"app/leader","LockIndex":1}\ntrue']),
         ("services.md", "## With curl", ['"Address":"10.0.0.9"', '"id":"a@', "data: []"]),
         ("config-sets.md", "## With curl", ['{"log":{"level":"debug"},"workers":8}', '"note":"more orders"', 'data: {"log"']),
         ("sessions.md", "## With curl", ['"cart":["tea"]', "Tenure-User: alice", '{"ended":1}{"ended":0}']),

@@ -1,23 +1,23 @@
-"""dnsmasq, unbound and BIND forward to the agent, with the snippets of docs/guides/dns.md. Their only other upstream is a local dnsmasq."""
+"""dnsmasq, unbound and BIND forward to the agent, with the snippets of docs/guides/agent.md. Their other upstream is a local dnsmasq."""
 
 import re
 import textwrap
-from pathlib import Path
 
 import pytest
 
 from ports import free_port
 from processes import run
+from snippets import DOCS, section
 from waiting import wait_for
 
-PAGE = (Path(__file__).parents[2] / "docs" / "guides" / "dns.md").read_text()
+GUIDE = section("Find services with DNS", DOCS / "guides" / "agent.md")
 
 # With a key for the root, unbound and BIND validate answers, as they do on Debian.
 ROOT_KEY, ROOT_DIGEST = "1 8 2", "ab" * 32
 
 
 def snippet(heading, agent):
-    block = re.search(rf"^## {heading}\n.*?^```\w+\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)[1]
+    block = re.search(rf"^### {heading}\n.*?^```\w+\n(.*?)^```$", GUIDE, re.MULTILINE | re.DOTALL)[1]
     return block.replace("8600", str(agent.dns_port))
 
 
@@ -118,7 +118,7 @@ def register(agent, name, *addresses, **fields):
 
 
 def test_the_example_works(agent, registry):
-    commands, output = re.search(r"running:\n\n(.*?)\n```\n(.*?)```", PAGE, re.DOTALL).groups()
+    commands, output = re.search(r"running:\n\n(.*?)\n```\n(.*?)```", GUIDE, re.DOTALL).groups()
     commands = commands.replace("localhost:8500", f"127.0.0.1:{agent.port}").replace("8600", str(agent.dns_port))
     put, queries = commands.split("\n", 1)
     run("bash", "-ec", put)

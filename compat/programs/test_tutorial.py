@@ -1,14 +1,14 @@
-"""The commands of docs/tutorial.md and docs/guides/dead-clients.md work in their order, and print what the pages show."""
+"""The commands of the tutorial and of the section on dead clients work in their order, and print what the pages show."""
 
 import re
-from pathlib import Path
 
 import pytest
 
 from ports import free_port
+from snippets import DOCS, section
 
-PAGE = Path(__file__).parents[2] / "docs" / "tutorial.md"
-DEAD_CLIENTS = PAGE.parent / "guides" / "dead-clients.md"
+PAGE = DOCS / "tutorial.md"
+DEAD_CLIENTS = section("Detect dead clients", DOCS / "guides" / "leases.md")
 END_OF_STEP = "--- end of step ---"
 
 # Job control is on, as in a terminal. `fg` does not print the name of the job. The trap stops the jobs of a failed run.
@@ -50,7 +50,7 @@ def test_the_tutorial_prints_what_it_shows(processes):
 
 def test_the_guide_to_dead_clients_prints_what_it_shows(processes):
     port, agent_port = free_port(), free_port()
-    commands, shown = zip(*steps(DEAD_CLIENTS.read_text().replace(":8500", f":{agent_port}")), strict=True)
+    commands, shown = zip(*steps(DEAD_CLIENTS.replace(":8500", f":{agent_port}")), strict=True)
     _, *printed = run_in_one_shell(processes, [START_SERVER.format(port=port, agent_port=agent_port), *commands])
 
     def steady(outputs):
@@ -62,7 +62,7 @@ def test_the_guide_to_dead_clients_prints_what_it_shows(processes):
 
 def test_the_commands_have_no_comments():
     """An interactive zsh would take them for arguments."""
-    for commands, _ in steps(PAGE.read_text()) + steps(DEAD_CLIENTS.read_text()):
+    for commands, _ in steps(PAGE.read_text()) + steps(DEAD_CLIENTS):
         assert not re.search(r"(^|\s)#", commands), commands
 
 
