@@ -1,4 +1,4 @@
-// Installs the module as docs/guides/go.md says, outside the checkout, and runs the examples of all guides for Go.
+// Installs the module as docs/libraries/go.md says, outside the checkout, and runs the examples of that page.
 
 package tenure_test
 
@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -51,6 +50,17 @@ func matches(pattern, text string) (groups []string) {
 	return groups
 }
 
+// guideParts splits the page into programs. A section that connects starts a new one, and other sections continue the previous one.
+func guideParts(page string) (parts []string) {
+	for _, section := range strings.Split(page, "\n## ")[1:] {
+		if strings.Contains(section, ":= tenure.Connect(") {
+			parts = append(parts, "")
+		}
+		parts[len(parts)-1] += section + "\n"
+	}
+	return parts
+}
+
 // guideSource joins the statements of a guide to an example. The comment after each fmt.Println is its expected output.
 func guideSource(example, guide string) string {
 	var imports, declarations, statements string
@@ -77,9 +87,10 @@ func TestTheGuidesRunOutsideTheCheckout(t *testing.T) {
 	ok(t, os.CopyFS(repository+"/clients/go", os.DirFS(".")))
 	ok(t, os.WriteFile(project+"/prelude_test.go", []byte(guidePrelude), 0o644))
 	guides := map[string]string{}
-	for _, file := range must(filepath.Glob("../../docs/guides/go*.md"))(t) {
-		example := "Example_" + strings.NewReplacer("-", "", ".md", "").Replace(filepath.Base(file))
-		guides[example] = string(must(os.ReadFile(file))(t))
+	page := string(must(os.ReadFile("../../docs/libraries/go.md"))(t))
+	for i, part := range guideParts(page) {
+		example := fmt.Sprintf("Example_part%d", i+1)
+		guides[example] = part
 		ok(t, os.WriteFile(project+"/"+example+"_test.go", []byte(guideSource(example, guides[example])), 0o644))
 	}
 	downloads := strings.TrimSpace(string(must(exec.Command("go", "env", "GOMODCACHE").Output())(t))) + "/cache/download"
@@ -96,7 +107,7 @@ func TestTheGuidesRunOutsideTheCheckout(t *testing.T) {
 		return string(output)
 	}
 	run(repository, "git init -q -b main; git add .; git -c user.name=test -c user.email=test@example.org commit -qm test")
-	run(project, "go mod init example.org/shop\n"+strings.Join(matches("(?s)```sh\n(.*?)```", guides["Example_go"]), ""))
+	run(project, "go mod init example.org/shop\n"+strings.Join(matches("(?s)```sh\n(.*?)```", page), ""))
 	// With -race, Go reuses the packages that it has compiled for these tests.
 	run(project, "go test -c -race -vet=off -o guides")
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Installs the libraries from a git clone, and runs all code blocks of the Java guides and reference on a real server.
+"""Installs the libraries from a git clone, and runs the code blocks of the pages on Java and Spring on a real server.
 
 TENURE_BIN names the server. A comment after `System.out.println` or `curl` is the output that the line must print.
 """
@@ -15,7 +15,9 @@ from string import Template
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-PAGES = ["docs/guides/java.md", "docs/guides/spring-cache.md", "docs/reference/java.md", "docs/reference/spring.md"]
+PAGES = ["docs/libraries/java.md", "docs/libraries/spring.md"]
+# Its blocks are alternatives, and need configuration sets that this application does not have.
+SKIPPED_SECTION = "Configuration\n"
 SOURCES = ["LICENSE", "clients/java", "crates/tenure-proto/proto"]
 ENDPOINT = "127.0.0.1:2379"
 # The oldest and the newest that the starter supports.
@@ -34,7 +36,9 @@ def read_blocks() -> dict[str, str]:
     """Joins the code blocks of each kind, in their order."""
     blocks: dict[str, str] = defaultdict(str)
     for page in PAGES:
-        for kind, code in re.findall(r"^ *```(.*)\n((?s:.*?))^ *```", (ROOT / page).read_text(encoding="utf-8"), re.MULTILINE):
+        sections = (ROOT / page).read_text(encoding="utf-8").split("\n## ")
+        text = "\n".join(section for section in sections if not section.startswith(SKIPPED_SECTION))
+        for kind, code in re.findall(r"^ *```(.*)\n((?s:.*?))^ *```", text, re.MULTILINE):
             if kind == "java":
                 kind = "beans" if code.startswith("@") else "statements"
             elif kind == "sh":

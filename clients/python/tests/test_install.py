@@ -1,4 +1,4 @@
-"""Installations outside the checkout, and the examples of the guides."""
+"""Installations outside the checkout, and the examples of docs/libraries/python.md."""
 
 import re
 import shutil
@@ -41,9 +41,16 @@ with tenure.Client(sys.argv[1], timeout=60).lock("a", ttl=60):
     assert python(code, *server.addresses, path=site).startswith(str(site))
 
 
-@pytest.mark.parametrize("page", sorted(page.name for page in ROOT.glob("docs/guides/python*.md")))
-def test_the_examples_of_the_page_run(client, server, page):
-    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides" / page).read_text(), re.DOTALL)
-    code = "\n".join(examples).replace("127.0.0.1:2379", server.addresses[0])
+def programs():
+    """Joins the examples of the page. Each one that imports `tenure` starts a new program."""
+    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/libraries/python.md").read_text(), re.DOTALL)
+    first, *others = re.split(r"(?m)^(?=import tenure$)", "\n".join(examples))
+    assert others and not first
+    return [pytest.param(program, id=f"part{number}") for number, program in enumerate(others, 1)]
+
+
+@pytest.mark.parametrize("program", programs())
+def test_the_examples_of_the_page_run(client, server, program):
+    code = program.replace("127.0.0.1:2379", server.addresses[0])
     expected = re.findall(r"print\(.*\)  # (.*)", code)
     assert expected and python(code, TENURE_ENDPOINTS=server.addresses[0]).splitlines() == expected
