@@ -62,7 +62,7 @@ impl Client {
         .await
     }
 
-    /// The version, the formats and the state of the disk of the connected member. etcd and older members lack this call.
+    /// The version, the formats and the state of the disk of the connected member. etcd lacks this call.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatusResponse, ClientError> {
         self.unary(Repeat::Harmless, |channel| async move {
             UpgradesClient::new(channel).status(UpgradeStatusRequest {}).await

@@ -1,4 +1,4 @@
-//! Requests that tell what has happened to clients, keys and the cluster. With etcd and older versions of Tenure, they fail with
+//! Requests that tell what has happened to clients, keys and the cluster. With etcd, they fail with
 //! [`ClientError::Unsupported`].
 
 use std::time::Duration;

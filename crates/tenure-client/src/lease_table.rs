@@ -48,21 +48,11 @@ impl Client {
         let all = LEASES_PER_REQUEST_MAX;
         let wanted = if request.limit == 0 { all } else { all.min(request.limit as usize) };
         let mut found = self.list_leases(request.clone()).await?;
-        let mut extra = 0;
         request.counts = false;
         while found.leases.len() < wanted && !found.next_page.is_empty() {
-            // If an older server ignores a condition, small pages could take a request for each lease. So they grow while they are empty.
-            // A page that has too many leases is read again with a smaller size.
-            let missing = wanted - found.leases.len();
-            let limit = all.min(missing + extra);
             request.page = found.next_page.clone();
-            request.limit = limit as u32;
+            request.limit = (wanted - found.leases.len()) as u32;
             let page = self.list_leases(request.clone()).await?;
-            if page.leases.len() > missing && extra > 0 {
-                extra = (limit - missing) / 4;
-                continue;
-            }
-            extra = if page.leases.is_empty() { 2 * limit } else { 0 };
             found.leases.extend(page.leases);
             found.next_page = page.next_page;
         }

@@ -113,7 +113,7 @@ impl Client {
 
     /// Grants a lease. If its ID is 0, this client chooses one, so that an attempt without an answer can be repeated.
     ///
-    /// A grant with `keys` or a `resource` is applied at most once, like a [put](Client::put). On older servers, a grant with `keys` is not
+    /// A grant with `keys` or a `resource` is applied at most once, like a [put](Client::put). Without write IDs, a grant with `keys` is not
     /// repeated: a member that hangs could apply the first attempt after the lease has ended.
     pub async fn grant_lease(&self, lease: NewLease) -> Result<Granted, ClientError> {
         let result = self.grant_all(vec![lease]).await?.pop();
@@ -188,14 +188,6 @@ impl Client {
             lease.secret.clone_from(&secret);
         }
         let count = leases.len();
-        // Older servers would ignore these fields.
-        let method = if leases.iter().any(needs_secret) {
-            "/tenure.v1.Leases/GrantHolderOnly"
-        } else if leases.iter().any(|lease| lease.reserved) {
-            "/tenure.v1.Leases/GrantReserved"
-        } else {
-            "/tenure.v1.Leases/Grant"
-        };
         let writes_keys = leases.iter().any(|lease| !lease.keys.is_empty());
         let rules = if writes_keys || leases.iter().any(|lease| !lease.resource.is_empty()) {
             let repeat = if writes_keys { Repeat::Never } else { Repeat::Idempotent };
@@ -209,7 +201,7 @@ impl Client {
                 attempt_count.fetch_add(1, Ordering::Relaxed);
                 let sent_at = channel.sent_at();
                 async move {
-                    let response = channel.unary(method, request).await?;
+                    let response = channel.unary("/tenure.v1.Leases/Grant", request).await?;
                     Ok(response.map(|response| (sent_at, response)))
                 }
             })
@@ -298,49 +290,18 @@ impl Client {
     }
 
     /// A page of the lease table. [`Client::lease_pages`] reads all pages.
-    ///
-    /// Older servers ignore `state`, `holder_prefix`, `contains` and `caches`, so this method checks them again. A page can then be empty,
-    /// even if more follow. They do not know who is `waiting`, so that condition fails with [`ClientError::Unsupported`].
     pub async fn list_leases(&self, request: ListRequest) -> Result<ListResponse, ClientError> {
-        let mut page: ListResponse =
-            self.unary(Repeat::Harmless, |channel| channel.unary("/tenure.v1.Leases/List", &request)).await?;
-        if request.waiting && page.leases.iter().any(|lease| !lease.waiting) {
-            let endpoint = self.current().map_or_else(|| "the server".to_owned(), |link| link.endpoint);
-            return Err(ClientError::Unsupported { endpoint });
-        }
-        let part = request.contains.to_lowercase();
-        page.leases.retain(|lease| {
-            let mut resources = lease
-                .claims
-                .iter()
-                .map(|claim| &claim.resource)
-                .chain(lease.broken.iter().map(|broken| &broken.resource));
-            (request.state() == State::Unspecified || lease.state == request.state)
-                && lease.holder.starts_with(&request.holder_prefix)
-                && !(request.caches && lease.cache_prefix.is_empty())
-                && (contains(lease.holder.as_bytes(), &part)
-                    || request.ended && resources.any(|name| contains(name, &part)))
-        });
-        Ok(page)
+        self.unary(Repeat::Harmless, |channel| channel.unary("/tenure.v1.Leases/List", &request)).await
     }
 
-    /// A page of the resources that have claims, such as locks. For older servers, the error [needs an upgrade](ClientError::needs_upgrade).
+    /// A page of the resources that have claims, such as locks.
     pub async fn list_queues(&self, request: ListQueuesRequest) -> Result<ListQueuesResponse, ClientError> {
-        let mut page = self
-            .unary(Repeat::Harmless, |channel| {
-                let request = request.clone();
-                async move { leases(channel).list_queues(request).await }
-            })
-            .await?;
-        // Older servers ignore this condition.
-        let part = request.contains.to_lowercase();
-        page.queues.retain(|queue| contains(&queue.resource, &part));
-        Ok(page)
+        self.unary(Repeat::Harmless, |channel| {
+            let request = request.clone();
+            async move { leases(channel).list_queues(request).await }
+        })
+        .await
     }
-}
-
-fn contains(name: &[u8], lowercase_part: &str) -> bool {
-    lowercase_part.is_empty() || String::from_utf8_lossy(name).to_lowercase().contains(lowercase_part)
 }
 
 /// A stream that renews many leases; see [`Client::renewals`].
@@ -406,7 +367,7 @@ impl Renewals {
             expected_ttl_ms: 0,
             max_delay_ms: Some(delay_ms(self.delay)),
         };
-        let timeout = self.timeout.saturating_add(self.stream.server_delay_max(&request));
+        let timeout = self.timeout.saturating_add(self.delay);
         let (sent_at, answer) = self.stream.ask(request, timeout).await?;
         if ids.len() == 1 {
             check_permitted(&answer)?;

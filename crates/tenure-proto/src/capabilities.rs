@@ -8,8 +8,8 @@ pub const HEADER: &str = "tenure-capabilities";
 /// error soon, instead of waiting for the cluster to recover.
 pub const FAIL_FAST: &str = "fail-fast";
 
-/// The client reads [`KeepAliveResponse::refused`](crate::leases::KeepAliveResponse::refused). So the server can report a refused renewal
-/// there, and keep the stream open.
+/// The client reads [`KeepAliveResponse::refused`](crate::leases::KeepAliveResponse::refused). Only servers of `a24bf995` need this:
+/// without it, they fail such a renewal.
 pub const REFUSED_RENEWALS: &str = "refused-renewals";
 
 /// The client recognizes the refusal of a lock after a restore, and repeats its request if its caller waits. So the server should refuse at

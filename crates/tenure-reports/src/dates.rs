@@ -3,7 +3,7 @@
 use tenure_client::{Client, ClientError, leases::ListRequest};
 
 /// The dates of up to 10,000 revisions, in milliseconds since 1970. A member knows only those that it has applied since its start. etcd and
-/// older servers know none.
+/// etcd knows none.
 pub async fn of(client: &Client, revisions: &[i64]) -> Result<Vec<Option<i64>>, ClientError> {
     if revisions.is_empty() {
         return Ok(Vec::new());

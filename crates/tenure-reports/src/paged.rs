@@ -61,7 +61,7 @@ pub async fn locks(client: &Client, request: ListQueuesRequest) -> Result<Rows<v
     }
 }
 
-/// For older servers, which cannot list queues: the same page, from all locks.
+/// For etcd, which cannot list queues: the same page, from all locks.
 fn cut_locks(mut locks: Vec<view::Lock>, request: &ListQueuesRequest) -> Rows<view::Lock> {
     locks.retain(|lock| lock.name.0.starts_with(&request.prefix) && (!request.contended || lock.waiting > 0));
     locks.retain(|lock| lock.name.to_string().to_lowercase().contains(&request.contains.to_lowercase()));

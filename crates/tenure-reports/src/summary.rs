@@ -32,9 +32,9 @@ pub struct Summary {
     pub quota_warning: Option<QuotaWarning>,
     /// The names of the active alarms of all members, such as `NOSPACE`.
     pub alarms: Vec<String>,
-    /// `None` on etcd and older servers, and if leases can be hidden from the user.
+    /// `None` on etcd, and if leases can be hidden from the user.
     pub leases: Option<LiveCounts>,
-    /// `None` on etcd and older servers.
+    /// `None` on etcd.
     pub totals: Option<Totals>,
 }
 
@@ -46,7 +46,7 @@ pub struct LiveCounts {
     pub pending: u64,
     /// Leases whose TTL has run out, and that are in their grace period.
     pub late: u64,
-    /// Leases that wait for a lock. They also count in one of the other fields. 0 on older servers.
+    /// Leases that wait for a lock. They also count in one of the other fields. 0 on etcd.
     pub waiting: u64,
 }
 
@@ -56,7 +56,7 @@ pub struct Totals {
     pub granted: u64,
     pub expired: u64,
     pub revoked: u64,
-    /// Successful renewals, through any member. 0 on older servers.
+    /// Successful renewals, through any member. 0 on etcd.
     pub renewed: u64,
 }
 

@@ -2,4 +2,3 @@
 
 pub(crate) mod etcd_lines;
 pub(crate) mod rounding;
-pub(crate) mod rust_client;

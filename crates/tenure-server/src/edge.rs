@@ -7,6 +7,7 @@
 //! requests that use the [`decode_budget`](crate::calls::decode_budget).
 
 mod admission;
+mod capabilities;
 mod decoding;
 mod encoded_body;
 mod errors;

@@ -286,8 +286,6 @@ impl Driver {
         for result in self.client.grant_all(vec![lease; number("count") as usize]).await? {
             let granted = result.map_err(|refusal| match &*refusal.reason {
                 "RESOURCE_HELD" => Failure("timeout", refusal.message),
-                // Older servers send no reason.
-                "" if refusal.held_by.is_some() => Failure("timeout", refusal.message),
                 _ => ClientError::Server {
                     code: Code::from_i32(refusal.code as i32),
                     message: refusal.message,

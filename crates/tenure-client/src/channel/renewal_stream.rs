@@ -47,11 +47,6 @@ pub(crate) fn delay_ms(delay: Duration) -> u32 {
     u32::try_from(delay.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Older servers ignore the stated delay. They choose one from the time since the last answer on the stream.
-fn delay_after(idle: Duration) -> Duration {
-    (idle / 10).min(SERVER_DELAY_MAX)
-}
-
 /// How long the first member has before the others are asked too.
 fn hedge_delay(needed_within: Duration, server_delay: Duration) -> Duration {
     (needed_within / HEDGE_DELAYS_PER_TIMEOUT).clamp(HEDGE_DELAY_MIN, HEDGE_DELAY_MAX) + server_delay
@@ -91,7 +86,6 @@ pub(crate) struct RenewalStream<R: Renewal> {
     is_settled: bool,
     /// The last renewal failed, so the next one is a retry.
     has_failed: bool,
-    answered_at: Moment,
 }
 
 /// A stream without a renewal on its way.
@@ -119,7 +113,6 @@ impl<R: Renewal> RenewalStream<R> {
             needed_within: Duration::MAX,
             is_settled: true,
             has_failed: false,
-            answered_at: Moment::now(),
         }
     }
 
@@ -130,7 +123,7 @@ impl<R: Renewal> RenewalStream<R> {
         timeout: Duration,
     ) -> Result<(Moment, R::Answer), ClientError> {
         let mut renewal = if self.has_failed { renewal.without_delay() } else { renewal };
-        let server_delay = self.server_delay_max(&renewal);
+        let server_delay = renewal.delay();
         let hedge_delay = hedge_delay(timeout.min(self.needed_within), server_delay);
         // With a single endpoint, the pairs take the place of the copies for the other members.
         let is_single = self.client.endpoints().count() == 1;
@@ -184,18 +177,7 @@ impl<R: Renewal> RenewalStream<R> {
         }
         let Answered { open, sent_at, answer } = answered?;
         self.open = Some(open);
-        self.answered_at = Moment::now();
         Ok((sent_at, answer))
-    }
-
-    /// The longest that the server would delay a renewal that is sent now.
-    pub(crate) fn server_delay_max(&self, renewal: &R) -> Duration {
-        renewal.delay().max(delay_after(self.idle()))
-    }
-
-    /// The time since the last answer on the open stream.
-    fn idle(&self) -> Duration {
-        self.open.as_ref().map_or(Duration::ZERO, |_| self.answered_at.until(Moment::now()))
     }
 
     /// Whether the last renewal was sent once and answered. If not, a member may still apply it, even after later ones.

@@ -31,7 +31,7 @@ use crate::{
 
 /// Values of claims that matter to other waiters.
 pub(crate) const SHARED: &[u8] = b"\0shared";
-pub(crate) const PERMITTED: &[u8] = b"\0permitted";
+const PERMITTED: &[u8] = b"\0permitted";
 /// Followed by the number of permits.
 const EPHEMERAL: &str = "\0permitted ";
 

@@ -153,7 +153,7 @@ impl SessionOptions {
         self
     }
 
-    /// Lets only this user and the role `root` renew or revoke the session. `open` then fails with etcd, with older versions of Tenure, and
+    /// Lets only this user and the role `root` renew or revoke the session. `open` then fails with etcd, and
     /// while authentication is disabled.
     pub fn reserved(mut self) -> SessionOptions {
         self.reserved = true;
@@ -161,7 +161,7 @@ impl SessionOptions {
     }
 
     /// Lets only this process renew the session, also without authentication. Another process needs its [secret](Session::secret) to resume
-    /// it. `open` fails with etcd and with older versions of Tenure.
+    /// it. `open` fails with etcd.
     pub fn holder_only(mut self) -> SessionOptions {
         self.holder_only = true;
         self

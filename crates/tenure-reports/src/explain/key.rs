@@ -2,10 +2,10 @@
 //! adds the explanation of its lease, and lists what is no longer known.
 
 mod broken_claim;
+mod etcd;
 mod fate;
 mod gap;
 mod loss;
-mod old_server;
 
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ pub struct KeyExplanation {
 /// Collects what the cluster knows about a key, which need not exist. It needs read permission for the key, and also works with etcd.
 pub async fn explain_key(client: &Client, key: &Bytes) -> Result<KeyExplanation, ReportError> {
     let (mut change, server_gaps) = match client.last_change(key.clone()).await {
-        Err(error) if error.needs_upgrade() => old_server::last_change(client, key).await?,
+        Err(error) if error.needs_upgrade() => etcd::last_change(client, key).await?,
         change => (change?, Vec::new()),
     };
     let lease = lease_of(client, key, &change).await?;

@@ -22,7 +22,7 @@ pub struct Lateness {
     pub is_incomplete: bool,
 }
 
-/// The most recent events. Older servers have none.
+/// The most recent events. etcd has none.
 pub async fn of(client: &Client, lease: &Lease) -> Result<Lateness, ClientError> {
     if lease.grace_ms == 0 {
         return Ok(Lateness::default());

@@ -20,7 +20,7 @@ const HEAD_LEN: usize = 8;
 
 /// A page of the locks that are held, and where the next one starts. With `contended`, only locks with waiters.
 ///
-/// A page can be short even if more follow. Older servers refuse the request: use [`list`](super::list) then.
+/// A page can be short even if more follow. etcd refuses the request: use [`list`](super::list) then.
 pub async fn page(
     client: &Client,
     mut request: ListQueuesRequest,

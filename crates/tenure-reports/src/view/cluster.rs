@@ -44,7 +44,7 @@ pub struct MemberStatus {
     pub status: Option<Status>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// The version of Tenure. etcd and older members do not tell it, nor the state of their disk.
+    /// The version of Tenure. etcd does not tell it, nor the state of their disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// How many of the entries that the leader has committed it has not applied.
@@ -171,7 +171,7 @@ impl QuotaWarning {
         Some(QuotaWarning { used_percent, history_bytes: Some(history_bytes), seconds_left, message, remedy })
     }
 
-    /// etcd and older members send no warning.
+    /// etcd sends no warning.
     fn of_sizes(status: &pb::StatusResponse) -> Option<QuotaWarning> {
         let percent = (i128::from(status.db_size_in_use) * 100).checked_div(status.db_size_quota.into())?;
         let used_percent =

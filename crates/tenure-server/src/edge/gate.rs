@@ -24,11 +24,11 @@ use super::{Context, MESSAGE_OVERHEAD_BYTES, encoded_body, lag, large, logout, p
 use crate::calls::CLIENT_VERSION;
 use crate::calls::caller::Caller;
 use crate::calls::deadline::Deadline;
-use crate::compat::rust_client;
 use crate::driver::handle::{self, Handle};
 use crate::driver::leaderless::Leaderless;
 use crate::driver::logins::Login;
 use crate::driver::published_status::PublishedStatus;
+use crate::edge::capabilities;
 
 /// The request timeout is longer than this. So the replica need not know a shorter timeout of a client.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -195,7 +195,7 @@ fn client_timeout(ctx: &Context, sent: Option<Duration>, headers: &http::HeaderM
         Some(timeout) if timeout > SHORT_TIMEOUT || ctx.handle.published_status().do_locks_wait() => {
             ClientTimeout::After(u64::try_from(timeout.as_nanos()).map_or(Nanos::MAX, Nanos))
         }
-        None if rust_client::wants_fail_fast(headers) => ClientTimeout::FailFast,
+        None if capabilities::wants_fail_fast(headers) => ClientTimeout::FailFast,
         Some(_) | None => ClientTimeout::Unknown,
     }
 }

@@ -10,7 +10,6 @@ pub(crate) mod fuzzed;
 mod keep_alive;
 mod key_wait;
 mod multiplex;
-mod old_client;
 mod secret;
 mod to_proto;
 mod transactions;
@@ -41,7 +40,6 @@ pub(crate) use self::clients::Clients;
 pub(crate) use self::events::Events;
 use self::from_proto::{Asked, Revocation};
 pub(crate) use self::multiplex::Calls;
-use self::old_client::OldClient;
 use self::to_proto::Describer;
 pub(crate) use self::transactions::Transactions;
 pub(crate) use self::upgrades::Upgrades;
@@ -290,8 +288,7 @@ impl leases_server::Leases for Leases {
         request: Request<Streaming<pb::KeepAliveRequest>>,
     ) -> Result<Response<BoxStream<pb::KeepAliveResponse>>, Status> {
         let observers = self.ctx.observe_renewals(&request)?;
-        let old_client = OldClient::of(request.metadata());
-        let responses = keep_alive::responses(self.ctx.clone(), request.into_inner(), observers, old_client);
+        let responses = keep_alive::responses(self.ctx.clone(), request.into_inner(), observers);
         Ok(Response::new(self.ctx.until_stopped(responses)))
     }
 

@@ -11,8 +11,8 @@ use tonic::{Request, Status};
 
 use super::Context;
 use crate::calls::caller::Caller;
-use crate::compat::rust_client;
 use crate::driver::handle::Handle;
+use crate::edge::capabilities;
 
 /// A receipt count, a dash, and 32 random hex digits.
 static WRITE_ID: HeaderName = HeaderName::from_static("tenure-write-id");
@@ -64,7 +64,7 @@ impl Context {
     pub(super) fn writer(&self, request: &Request<impl Message>) -> Result<Cow<'_, Handle>, Status> {
         let headers = request.metadata().as_ref();
         let mut handle = Cow::Borrowed(&self.handle);
-        if handle.published_status().do_locks_wait() && rust_client::handles_lock_wait(headers) {
+        if handle.published_status().do_locks_wait() && capabilities::handles_lock_wait(headers) {
             handle = Cow::Owned(handle.without_lock_wait());
         }
         let Some(text) = headers.get(&WRITE_ID) else { return Ok(handle) };

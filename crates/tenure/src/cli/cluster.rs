@@ -46,7 +46,7 @@ fn peer_url(text: &str) -> Result<String, String> {
 /// in the file. IN USE counts against the quota. An alarm that blocks writes is shown in all rows.
 ///
 /// VERSION is the version of Tenure. LAG counts the entries that the leader has committed, and the member has not applied. DISK is `hung`
-/// if the log has completed no write for an election timeout. etcd and older members show `-` for VERSION and DISK.
+/// if the log has completed no write for an election timeout. etcd shows `-` for VERSION and DISK.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

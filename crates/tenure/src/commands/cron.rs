@@ -74,10 +74,10 @@ async fn history(client: &Client, name: &str, out: &mut Out) -> Result<()> {
             let status = cron::status(client, name).await;
             let missed = status.as_ref().map_or(&[][..], |status| &status.missed);
             let row = |entry: &Entry| match entry {
-                Entry::Run(run) => Some(run_row(run)),
-                Entry::Missed(gap) => Some(missed_row(gap)),
+                Entry::Run(run) => run_row(run),
+                Entry::Missed(gap) => missed_row(gap),
             };
-            let rows: Vec<_> = jobs::timeline(runs, missed).iter().filter_map(row).collect();
+            let rows: Vec<_> = jobs::timeline(runs, missed).iter().map(row).collect();
             match status {
                 Ok(status) if status.runners.as_ref().is_some_and(Vec::is_empty) => {
                     print::warn("nobody runs this job")

@@ -77,7 +77,7 @@ fn warn_of_quota<'a>(members: impl Iterator<Item = (String, &'a Status)>) {
     let mut remedy = None;
     for (name, warning) in members.filter_map(|(name, status)| Some((name, status.quota_warning.as_ref()?))) {
         print::warn(&format!("{name}: {}", warning.message));
-        // etcd and older members do not know the cause.
+        // etcd does not know the cause.
         if remedy.is_none() || warning.history_bytes.is_some() {
             remedy = Some(&warning.remedy);
         }

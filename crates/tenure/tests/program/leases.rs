@@ -1,12 +1,12 @@
 //! The `lease` commands, run against real servers: their output in each format, and what they do on servers with only etcd's API.
 
 mod ends;
+mod etcd_server;
 mod follower;
 mod grace;
 mod holder_only;
 mod keys;
 mod live;
-mod old_servers;
 mod renewals;
 mod table;
 

@@ -19,9 +19,7 @@ use crate::{
     clock::Moment,
     error::ClientError,
     kv::{Get, KeyRange, Txn, records},
-    lock::queue::{
-        Mode, PERMITTED, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits,
-    },
+    lock::queue::{Mode, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits},
 };
 
 /// How often a waiter reads its queue without an event. One that missed its turn would block the lock for all others.
@@ -40,16 +38,14 @@ struct Blocker {
 impl Claim {
     /// Returns when this claim holds the lock. Fails if its key was deleted: it must never get the lock then.
     pub(crate) async fn wait(&mut self, is_blocked: &Notify) -> Result<(), Failure> {
-        let mut has_waited = false;
         let mut read = self.entry_read.take();
         let delays_until = Moment::now().plus(Duration::from_millis(WAIT_MS_MAX.into()));
         let mut delayed_for = HashSet::new();
         loop {
             match self.blocker(read.take()).await {
-                Ok(None) => break,
+                Ok(None) => return Ok(()),
                 Ok(Some(Blocker { is_passed_over: true, .. })) => return Err(Failure::PassedOver),
                 Ok(Some(blocker)) => {
-                    has_waited = true;
                     is_blocked.notify_one();
                     // Only once for a key, because the member may end a delay at once.
                     if blocker.keys != delayed_for {
@@ -69,14 +65,6 @@ impl Claim {
                 Err(failure) => return Err(failure),
             }
         }
-        // Waiters of older versions watch for this write. The permit does not depend on it, for example if the store is full.
-        if has_waited
-            && self.mode == Mode::Permits
-            && let Err(Failure::Gone) = self.set_value(PERMITTED.into()).await
-        {
-            return Err(Failure::Gone);
-        }
-        Ok(())
     }
 
     /// Whether this claim, which has just entered, holds the lock.

@@ -19,9 +19,9 @@ use self::downgrade::Downgrade;
 use self::snapshot::Snapshot;
 use super::{from_proto, to_proto};
 use crate::calls::caller::Caller;
-use crate::compat::rust_client;
 use crate::config::identity::{ETCD_CLUSTER_MINOR, ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::driver::handle::Handle;
+use crate::edge::capabilities;
 use crate::edge::{Context, errors};
 
 pub(crate) struct Maintenance {
@@ -44,7 +44,7 @@ impl Maintenance {
     /// Waits until the storage has all writes that were acknowledged before a request for a backup. Returns false if there is no quorum,
     /// and the caller expects a backup anyway, as from etcd. Our own commands get an error, so that they try another member.
     async fn catch_up(&self, metadata: &MetadataMap) -> Result<bool, Status> {
-        let needs_quorum = rust_client::is_any(metadata.as_ref())
+        let needs_quorum = capabilities::wants_fail_fast(metadata.as_ref())
             || metadata.get("hasleader").is_some_and(|value| value == "true");
         let Err(failure) = self.ctx.handle.barrier(Consistency::Linearizable).await else { return Ok(true) };
         // Entry 1 is the first state. A member that has applied nothing else has never been part of a working cluster.

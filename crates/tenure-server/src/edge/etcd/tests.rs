@@ -357,20 +357,19 @@ async fn a_call_ends_with_its_timeout() {
 }
 
 #[tokio::test]
-async fn only_rust_clients_that_send_no_timeout_fail_fast() {
+async fn only_clients_that_ask_for_it_and_send_no_timeout_fail_fast() {
     let fake = Fake::new(|input| match input {
         Input::Within { timeout: ClientTimeout::FailFast, .. } => Some(Err(Failure::TimedOut)),
         _ => Some(Err(Failure::NoLeader)),
     });
     let rust = ("user-agent", "tenure-client/0.1.0 tonic/0.14.6");
-    check(put_with(&fake, &[rust]).await, Code::Unavailable, "etcdserver: request timed out");
     let fail_fast = ("tenure-capabilities", "fail-fast");
     check(put_with(&fake, &[fail_fast]).await, Code::Unavailable, "etcdserver: request timed out");
     for headers in [[fail_fast, ("grpc-timeout", "5S")], [rust, ("tenure-capabilities", "refused-renewals")]]
     {
         check(put_with(&fake, &headers).await, Code::Unavailable, "etcdserver: no leader");
     }
-    for headers in [&[rust, ("grpc-timeout", "5S")][..], &[("user-agent", "grpc-go/1.70.0")], &[]] {
+    for headers in [&[rust][..], &[("user-agent", "grpc-go/1.70.0")], &[]] {
         check(put_with(&fake, headers).await, Code::Unavailable, "etcdserver: no leader");
     }
 }

@@ -4,20 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Poll;
 
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt};
 use tenure_proto::leases as pb;
 use tenure_replica::effect::Header;
 use tenure_replica::input::Pace;
 use tenure_state::applied::Renewed;
 use tenure_state::command::Renewal;
 use tenure_state::ids::{LeaseId, Nanos};
-use tokio::sync::Notify;
 use tonic::Status;
 
 use super::claim_budget::ClaimBudget;
-use super::old_client::OldClient;
 use super::secret::Secret;
 use super::{current, from_proto, to_proto};
 use crate::calls::caller::Caller;
@@ -36,20 +33,11 @@ pub(super) fn responses(
     ctx: Context,
     requests: impl Stream<Item = Result<pb::KeepAliveRequest, Status>>,
     (mut renewing, pacer): (Renewing, Pacer),
-    mut old_client: Option<OldClient>,
 ) -> impl Stream<Item = Result<pb::KeepAliveResponse, Status>> {
     let ctx = Arc::new(ctx);
     let pacer = Arc::new(Mutex::new(pacer));
     // The unanswered messages with a stated delay above 0.
     let delayed_count = Arc::new(AtomicUsize::new(0));
-    let closed = Arc::new(Notify::new());
-    let end = stream::poll_fn({
-        let closed = Arc::clone(&closed);
-        move |_| {
-            closed.notify_one();
-            Poll::Ready(None)
-        }
-    });
     // One message at a time, so that they reach the main loop in their order.
     let check = {
         let ctx = Arc::clone(&ctx);
@@ -65,11 +53,8 @@ pub(super) fn responses(
         let pacer = Arc::clone(&pacer);
         let delayed_count = Arc::clone(&delayed_count);
         let caller = renewing.caller().cloned().unwrap_or_default();
-        // An old client can miss a refusal only in its first request.
-        let old_client = old_client.take().map(|client| (client, Arc::clone(&closed)));
         async move {
             let (pace, asked) = paced?;
-            let id_count = asked.ids.len();
             let sets_ttl = asked.ttl.is_some();
             let is_delayed = !sets_ttl && matches!(pace, Pace::Stated { delay_max } if !delay_max.is_zero());
             delayed_count.fetch_add(is_delayed.into(), Ordering::Relaxed);
@@ -84,13 +69,10 @@ pub(super) fn responses(
             if has_skipped_queue && !is_delayed && delayed_count.load(Ordering::Relaxed) > 0 {
                 let _ = ctx.handle.renew_batch(Vec::new(), Pace::AT_ONCE).await;
             }
-            if let Some((client, closed)) = old_client {
-                client.check(&ctx, id_count, &response.refused, &closed).await?;
-            }
             Ok(response)
         }
     };
-    requests.chain(end).then(check).map(renew).buffered(UNANSWERED_MAX)
+    requests.then(check).map(renew).buffered(UNANSWERED_MAX)
 }
 
 /// After a change of the TTL, clients repeat it in each renewal, because a member that hung can apply an older change at any time. A

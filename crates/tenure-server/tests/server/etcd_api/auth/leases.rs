@@ -76,41 +76,7 @@ async fn a_refused_renewal_does_not_end_its_stream() {
 }
 
 #[tokio::test]
-async fn rust_clients_that_would_miss_a_refusal_get_an_error() {
-    const OLD: &str = "tenure-client/0.1.0";
-    let (served, root, ann) = root_and_ann().await;
-    ann.grant(lease(1), &["a"]).await;
-    root.grant(lease(2), &["secret"]).await;
-    root.grant(NewLease { forget: true, ..lease(3) }, &["session"]).await;
-    for (agent, has_leader, closes, ids, expected) in [
-        (OLD, false, true, vec![2], Err(Code::PermissionDenied)),
-        (OLD, false, true, vec![1, 2], Err(Code::PermissionDenied)),
-        (OLD, true, false, vec![3], Err(Code::PermissionDenied)),
-        (OLD, false, true, vec![1, 9], Ok(vec![])),
-        (OLD, false, false, vec![1, 2], Ok(vec![2])),
-        (OLD, true, false, vec![2], Ok(vec![2])),
-        (OLD, true, false, vec![1, 3], Ok(vec![3])),
-        ("grpc-go/1.70.0", false, true, vec![2], Ok(vec![2])),
-    ] {
-        let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");
-        let channel = endpoint.user_agent(agent).expect("a name").connect_lazy();
-        let (requests, queue) = mpsc::unbounded_channel();
-        requests.send(v1::KeepAliveRequest { ids: ids.clone(), ..Default::default() }).expect("it is open");
-        let _open = (!closes).then_some(requests);
-        let mut request = Request::new(UnboundedReceiverStream::new(queue));
-        if has_leader {
-            request.metadata_mut().insert("hasleader", "true".parse().expect("text"));
-        }
-        let user = User { channel, token: ann.token.clone() };
-        let mut stream = user.leases().keep_alive(request).await.expect("a stream").into_inner();
-        let response = within(stream.next()).await.expect("a response");
-        let found = response.map(|response| response.refused).map_err(|status| status.code());
-        assert_eq!(found, expected, "{agent} {has_leader} {closes} {ids:?}");
-    }
-}
-
-#[tokio::test]
-async fn a_rust_client_that_names_the_capability_gets_refusals_in_the_response() {
+async fn a_refused_renewal_is_reported_in_the_response() {
     let (served, root, ann) = root_and_ann().await;
     root.grant(lease(2), &["secret"]).await;
     let endpoint = Channel::from_shared(format!("http://{}", served.address())).expect("a URL");

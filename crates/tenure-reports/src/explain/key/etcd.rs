@@ -1,4 +1,4 @@
-//! Finds the last change of a key on etcd and on older versions of Tenure, which lack `Events.LastChange`. It replays the recent history
+//! Finds the last change of a key on etcd, which lacks `Events.LastChange`. It replays the recent history
 //! of the key with a watch, and looks for its lease.
 
 use std::time::Duration;
