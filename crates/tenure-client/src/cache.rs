@@ -483,7 +483,7 @@ impl Mirror {
                 () = &mut is_lagging => {
                     // A new copy would have to cross the same slow link, and within the request timeout.
                     if !watcher.is_receiving() {
-                        return ClientError::WatchEnded { reason: "it does not catch up".to_owned() };
+                        return ClientError::WatchEnded { reason: "it does not catch up".into() };
                     }
                     is_lagging.set(self.is_lagging.notified());
                     continue;
@@ -535,18 +535,14 @@ impl Mirror {
             None => !has_resumed,
         };
         if !is_same_history {
-            return Err(ClientError::WatchEnded { reason: "the data may have been replaced".to_owned() });
+            return Err(ClientError::WatchEnded { reason: "the data may have been replaced".into() });
         }
         let newest = Get::prefix(self.prefix.clone()).revision(revision).limit(limit);
         let found = self.client.get(newest.sort(SortTarget::Mod, SortOrder::Descend)).await?;
         let keys = &self.copy.borrow().keys;
         let is_same = usize::try_from(found.count) == Ok(keys.len())
             && found.kvs.iter().all(|kv| keys.get(&kv.key) == Some(kv));
-        if is_same {
-            Ok(())
-        } else {
-            Err(ClientError::WatchEnded { reason: "the data was replaced".to_owned() })
-        }
+        if is_same { Ok(()) } else { Err(ClientError::WatchEnded { reason: "the data was replaced".into() }) }
     }
 
     /// Asks the server regularly, so that readers need not wait. Returns if the data was replaced.

@@ -46,7 +46,7 @@ use tonic::{Request, metadata::MetadataValue, transport::Channel};
 
 use self::endpoint::Endpoint;
 use crate::{
-    error::ClientError,
+    error::{ClientError, Explanation},
     panics::log,
     pending_children::PendingChildren,
     tls::{Certificates, Tls},
@@ -399,16 +399,16 @@ impl Client {
                 Ok(link) => return Ok(self.slot().current.get_or_insert(link).clone()),
                 Err(why) => {
                     let name = &shared.endpoints[(next + step) % count].name;
-                    log!(debug, endpoint = name, why, "cannot connect");
+                    log!(debug, endpoint = name, %why, "cannot connect");
                     tried.push((step, name.clone(), why));
                 }
             }
         }
-        tried.sort_unstable();
+        tried.sort_unstable_by_key(|(step, ..)| *step);
         Err(ClientError::Connect { tried: tried.into_iter().map(|(_, name, why)| (name, why)).collect() })
     }
 
-    async fn dial(&self, index: usize) -> Result<Link, String> {
+    async fn dial(&self, index: usize) -> Result<Link, Explanation> {
         let endpoints = &self.shared.endpoints;
         // Boxed, because it is large, and would be part of the future of every watch and lock.
         let link = Box::pin(Link::connect(&endpoints[index], index, endpoints.len() > 1));
@@ -418,10 +418,12 @@ impl Client {
 
     async fn within_dial_timeout(
         &self,
-        link: impl Future<Output = Result<Link, String>>,
-    ) -> Result<Link, String> {
+        link: impl Future<Output = Result<Link, Explanation>>,
+    ) -> Result<Link, Explanation> {
         let within = self.shared.options.dial_timeout;
-        time::timeout(within, link).await.unwrap_or_else(|_| Err(format!("no answer within {within:?}")))
+        time::timeout(within, link)
+            .await
+            .unwrap_or_else(|_| Err(format!("no answer within {within:?}").into()))
     }
 
     /// A connection with room for a stream, with the endpoint and the login of the link.
@@ -471,7 +473,9 @@ impl Client {
             return login_error;
         }
         let why = format!("no answer within {after:?}");
-        ClientError::Connect { tried: self.endpoints().map(|name| (name.to_owned(), why.clone())).collect() }
+        ClientError::Connect {
+            tried: self.endpoints().map(|name| (name.to_owned(), why.as_str().into())).collect(),
+        }
     }
 }
 

@@ -1,18 +1,21 @@
 //! The error type of this crate. The server's messages are kept unchanged, because etcd's clients match on them. Errors of the connection are
 //! separate variants: if the outcome of a write is unknown, only the caller knows whether it may be repeated.
 
-pub(crate) mod denial;
+mod explanation;
 pub(crate) mod reason;
 
 use std::{fmt, time::Duration};
 
 use tonic::{Code, Status};
 
-use self::reason::{is_cut_off, is_timeout, is_unsupported, root_cause, speaks_no_grpc};
+use self::reason::{PERMISSION_DENIED, is_cut_off, is_timeout, is_unsupported, speaks_no_grpc};
 use crate::lease_id::LeaseId;
 
-pub use self::denial::last_missing_permission;
+pub use self::explanation::Explanation;
 pub use self::reason::{Reason, StatusAlarm};
+
+pub(crate) const TO_RENEW: &str =
+    "write permission for all keys of the lease, and its reservation or secret if it has one";
 
 /// Why a call of the client failed.
 ///
@@ -34,7 +37,7 @@ pub enum ClientError {
     #[error("cannot use TLS: {why}")]
     Tls {
         /// What is wrong with the files or the handshake.
-        why: String,
+        why: Explanation,
     },
 
     /// The user or the token cannot be used to log in.
@@ -59,7 +62,7 @@ pub enum ClientError {
     #[error("cannot connect to the cluster: {}", list(tried))]
     Connect {
         /// Each endpoint that was tried, and why it failed.
-        tried: Vec<(String, String)>,
+        tried: Vec<(String, Explanation)>,
     },
 
     /// The endpoint answered, but does not speak gRPC. Most likely the port is wrong.
@@ -68,7 +71,7 @@ pub enum ClientError {
         /// The endpoint that answered.
         endpoint: String,
         /// A description of its response.
-        why: String,
+        why: Explanation,
     },
 
     /// The connection broke during a request.
@@ -77,7 +80,7 @@ pub enum ClientError {
         /// The endpoint of the connection.
         endpoint: String,
         /// The underlying error.
-        why: String,
+        why: Explanation,
         /// Whether the request may have changed data.
         of: Outcome,
     },
@@ -101,7 +104,7 @@ pub enum ClientError {
         /// The gRPC status code.
         code: Code,
         /// The server's message, unchanged.
-        message: String,
+        message: Explanation,
     },
 
     /// The server refused the request. Text and gRPC code are etcd's.
@@ -110,7 +113,7 @@ pub enum ClientError {
         /// The gRPC status code.
         code: Code,
         /// The server's message, unchanged.
-        message: String,
+        message: Explanation,
     },
 
     /// The server does not know the request.
@@ -133,7 +136,7 @@ pub enum ClientError {
     #[error("the server ended the watch: {reason}")]
     WatchEnded {
         /// The server's message.
-        reason: String,
+        reason: Explanation,
     },
 
     /// A watch or a lease cannot continue, because the endpoint now belongs to another cluster, which has other revisions and IDs.
@@ -196,7 +199,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-fn list(tried: &[(String, String)]) -> String {
+fn list(tried: &[(String, Explanation)]) -> String {
     let tried: Vec<_> = tried.iter().map(|(endpoint, why)| format!("{endpoint}: {why}")).collect();
     tried.join("; ")
 }
@@ -216,22 +219,85 @@ impl ClientError {
                     return ClientError::Unsupported { endpoint: endpoint.to_owned() };
                 }
                 let code = status.code();
-                let message = status.message().to_owned();
+                let message = Explanation::of_status(status);
                 if of == Outcome::Unknown && is_unsure(status) {
                     return ClientError::Unsure { endpoint: endpoint.to_owned(), code, message };
                 }
-                let error = ClientError::Server { code, message };
-                if error.is_permission_denied() {
-                    denial::remember(denial::named_in(status));
-                }
-                error
+                ClientError::Server { code, message }
             }
-            Failure::NotSent => {
-                ClientError::Connect { tried: vec![(endpoint.to_owned(), root_cause(status))] }
+            Failure::NotSent => ClientError::Connect {
+                tried: vec![(endpoint.to_owned(), Explanation::of_root_cause(status))],
+            },
+            Failure::Broken => ClientError::Broken {
+                endpoint: endpoint.to_owned(),
+                why: Explanation::of_root_cause(status),
+                of,
+            },
+        }
+    }
+
+    /// The server's error for a missing permission.
+    pub(crate) fn permission_denied(missing: &str) -> ClientError {
+        let message = Explanation::new(Reason::PermissionDenied, PERMISSION_DENIED);
+        ClientError::Server { code: Code::PermissionDenied, message }.needing(missing)
+    }
+
+    /// If this is a denial, says which permission is missing. Open streams have no trailer for that.
+    pub(crate) fn needing(mut self, permission: impl Into<String>) -> ClientError {
+        if self.is_permission_denied()
+            && let ClientError::Server { message, .. } | ClientError::WatchEnded { reason: message } =
+                &mut self
+        {
+            message.set_missing_permission(permission.into());
+        }
+        self
+    }
+
+    /// The same for a renewal.
+    pub(crate) fn of_renewal(self) -> ClientError {
+        self.needing(TO_RENEW)
+    }
+
+    /// Why the request failed, if this crate knows the error. It is the same for Tenure and etcd. Use it instead of the message.
+    ///
+    /// ```no_run
+    /// # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::ClientError> {
+    /// use tenure_client::Reason;
+    ///
+    /// match client.role_add("reader").await {
+    ///     Err(error) if error.reason() == Some(Reason::RoleExists) => println!("it exists already"),
+    ///     added => drop(added?),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn reason(&self) -> Option<Reason> {
+        match self {
+            // If several endpoints have failed, the most exact reason counts.
+            ClientError::Connect { tried } => {
+                tried.iter().filter_map(|(_, why)| why.reason()).min_by_key(|reason| *reason as u8)
             }
-            Failure::Broken => {
-                ClientError::Broken { endpoint: endpoint.to_owned(), why: root_cause(status), of }
-            }
+            ClientError::Unsupported { .. } => Some(Reason::NeedsUpgrade),
+            ClientError::Compacted { .. } => Some(Reason::Compacted),
+            ClientError::LeaseNotFound { .. } => Some(Reason::LeaseNotFound),
+            _ => self.explanation()?.reason(),
+        }
+    }
+
+    /// What a denied request lacked, such as `write permission for /config/shop`. `None` if that is unknown, as with etcd. The text is for
+    /// people, and may change. The error also displays it.
+    pub fn missing_permission(&self) -> Option<&str> {
+        self.explanation()?.missing_permission()
+    }
+
+    fn explanation(&self) -> Option<&Explanation> {
+        match self {
+            ClientError::Server { message: why, .. }
+            | ClientError::Unsure { message: why, .. }
+            | ClientError::WatchEnded { reason: why }
+            | ClientError::Tls { why }
+            | ClientError::Broken { why, .. }
+            | ClientError::NotGrpc { why, .. } => Some(why),
+            _ => None,
         }
     }
 
@@ -299,7 +365,7 @@ impl ClientError {
 fn is_unsure(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable => !matches!(
-            Reason::of_message(status.message()),
+            Reason::of_status(status),
             Some(Reason::NoLeader | Reason::LeftBehind | Reason::UnhealthyCluster | Reason::LocksWait)
         ),
         Code::DeadlineExceeded | Code::Cancelled | Code::Aborted => true,

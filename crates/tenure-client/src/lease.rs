@@ -13,7 +13,7 @@ use crate::{
         renewal_stream::{Renewal, delay_ms},
     },
     clock::{Deadline, Moment},
-    error::{ClientError, denial},
+    error::ClientError,
 };
 
 pub use crate::lease_id::LeaseId;
@@ -184,7 +184,7 @@ impl Client {
                 }
             })
             .await
-            .inspect_err(denial::remember_for_renewal)?;
+            .map_err(ClientError::of_renewal)?;
         let ttl = answered(response.ttl).ok_or(ClientError::LeaseNotFound { id })?;
         let header = response.header.unwrap_or_default();
         Ok(Grant { id, ttl, deadline: Deadline::new(sent_at, ttl), header })

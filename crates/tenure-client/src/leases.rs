@@ -38,7 +38,7 @@ use crate::{
         renewal_stream::{Renewal, RenewalStream, delay_ms, server_delay_max},
     },
     clock::{Deadline, Moment},
-    error::{ClientError, denial},
+    error::{ClientError, Explanation, Reason, TO_RENEW},
     lease::LeaseId,
     pending_children::Child,
 };
@@ -83,6 +83,15 @@ impl Granted {
     }
 }
 
+impl ClientError {
+    /// The error for a lease that [`Client::grant_all`] has refused.
+    pub fn of_refusal(Refusal { code, message, reason, .. }: Refusal) -> ClientError {
+        let code = Code::from_i32(i32::try_from(code).unwrap_or_default());
+        let reason = Reason::named(&reason).or_else(|| Reason::of_message(&message));
+        ClientError::Server { code, message: Explanation::with(reason, message) }
+    }
+}
+
 pub(crate) fn leases(channel: CallChannel) -> LeasesClient<CallChannel> {
     LeasesClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -117,9 +126,7 @@ impl Client {
     /// repeated: a member that hangs could apply the first attempt after the lease has ended.
     pub async fn grant_lease(&self, lease: NewLease) -> Result<Granted, ClientError> {
         let result = self.grant_all(vec![lease]).await?.pop();
-        result.expect("there is one result per lease").map_err(|Refusal { code, message, .. }| {
-            ClientError::Server { code: Code::from_i32(i32::try_from(code).unwrap_or_default()), message }
-        })
+        result.expect("there is one result per lease").map_err(ClientError::of_refusal)
     }
 
     /// Grants up to [`LEASES_PER_REQUEST_MAX`] leases in one log entry. Returns one result per lease, in order.
@@ -238,7 +245,7 @@ impl Client {
                 }
             })
             .await
-            .inspect_err(denial::remember_for_renewal)?;
+            .map_err(ClientError::of_renewal)?;
         check_permitted(&answer)?;
         // The answer has no TTLs.
         let sent_at = Moment::now();
@@ -388,7 +395,7 @@ fn wire_ids(ids: &[LeaseId]) -> Vec<i64> {
 
 /// Fails if the user may not renew one of the leases, or if the secret of one is missing or wrong.
 pub(crate) fn check_permitted(answer: &pb::KeepAliveResponse) -> Result<(), ClientError> {
-    if answer.refused.is_empty() { Ok(()) } else { Err(ClientError::permission_denied(denial::TO_RENEW)) }
+    if answer.refused.is_empty() { Ok(()) } else { Err(ClientError::permission_denied(TO_RENEW)) }
 }
 
 /// Fractions of a millisecond are rounded up, and 0 would mean that the TTL does not change.

@@ -19,7 +19,10 @@ use tokio_rustls::rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::{error::reason::words::NO_TRUSTED_CAS, panics::log};
+use crate::{
+    error::{Explanation, Reason},
+    panics::log,
+};
 
 pub use pem::Pem;
 
@@ -51,7 +54,7 @@ struct Loaded {
     config: ClientConfig,
     certificates: Certificates,
     /// What has been wrong with them since, as last logged.
-    error: Option<String>,
+    error: Option<Explanation>,
 }
 
 /// The certificates that a client uses, in DER.
@@ -96,7 +99,7 @@ impl Tls {
     }
 
     /// Loads the files and keeps their content as a fallback. During a rotation, the new certificate may briefly not match the old key.
-    pub(crate) fn with_cached_files(self) -> Result<Tls, String> {
+    pub(crate) fn with_cached_files(self) -> Result<Tls, Explanation> {
         Ok(Tls { last_valid: Some(Arc::new(Mutex::new(self.load()?))), ..self })
     }
 
@@ -105,7 +108,7 @@ impl Tls {
     }
 
     /// For a new connection.
-    fn current(&self) -> Result<Loaded, String> {
+    fn current(&self) -> Result<Loaded, Explanation> {
         let loaded = self.load();
         let Some(last) = &self.last_valid else { return loaded };
         let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
@@ -120,7 +123,7 @@ impl Tls {
         Ok(last.clone())
     }
 
-    fn load(&self) -> Result<Loaded, String> {
+    fn load(&self) -> Result<Loaded, Explanation> {
         let config = self.config()?;
         let read = |pem: Option<&Pem>| pem.map_or(Ok(Vec::new()), |pem| pem.parse(certificates));
         let own = read(self.identity.as_ref().map(|(certificate, _)| certificate))?;
@@ -132,7 +135,7 @@ impl Tls {
     }
 
     /// Reads the files. An error says what is wrong with them.
-    fn config(&self) -> Result<ClientConfig, String> {
+    fn config(&self) -> Result<ClientConfig, Explanation> {
         let mut provider = tenure_x509::provider();
         if self.offers_cbc {
             provider.cipher_suites.extend(tenure_x509::cbc_suites());
@@ -154,7 +157,7 @@ impl Tls {
         Ok(config)
     }
 
-    fn verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
+    fn verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, Explanation> {
         Ok(match self.ca.as_ref().map(trust).transpose()? {
             _ if self.is_unverified => Arc::new(Unverified),
             Some(trust) => Arc::new(trust),
@@ -167,11 +170,11 @@ fn trust(ca: &Pem) -> Result<Trust, String> {
     Trust::new(ca.parse(certificates)?).map_err(|why| ca.error(format!("{ca}: {why}")))
 }
 
-fn trust_of_machine() -> Result<Trust, String> {
+fn trust_of_machine() -> Result<Trust, Explanation> {
     let found = rustls_native_certs::load_native_certs();
     Trust::of_usable(found.certs).ok_or_else(|| {
         let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
-        format!("{NO_TRUSTED_CAS}{why}")
+        Explanation::new(Reason::NoTrustedCas, format!("this machine has no list of trusted CAs{why}"))
     })
 }
 

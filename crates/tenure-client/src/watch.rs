@@ -22,7 +22,7 @@ use crate::{
         CallChannel, Client, MESSAGE_BYTES_MAX, require_leader,
         resumable_stream::{self, ResumableStream},
     },
-    error::{ClientError, denial, reason::message_of_cancellation},
+    error::{ClientError, Explanation, reason::message_of_cancellation},
     kv::KeyRange,
 };
 
@@ -312,12 +312,8 @@ impl resumable_stream::Position for Position {
             return Err(ClientError::Compacted { compact_revision: response.compact_revision });
         }
         if response.canceled {
-            let reason = message_of_cancellation(&response.cancel_reason).to_owned();
-            let error = ClientError::WatchEnded { reason };
-            if error.is_permission_denied() {
-                denial::remember(Some(self.watch.permission()));
-            }
-            return Err(error);
+            let reason = Explanation::of_message(message_of_cancellation(&response.cancel_reason));
+            return Err(ClientError::WatchEnded { reason }.needing(self.watch.permission()));
         }
         Ok(())
     }
@@ -394,6 +390,10 @@ mod tests {
             ..Default::default()
         };
         let error = position.handle_response(denied).expect_err("refused");
-        assert_eq!(error.to_string(), "the server ended the watch: etcdserver: permission denied");
+        assert!(
+            error
+                .to_string()
+                .starts_with("the server ended the watch: etcdserver: permission denied; you need read")
+        );
     }
 }

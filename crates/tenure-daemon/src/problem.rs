@@ -180,7 +180,8 @@ mod tests {
     #[test]
     fn a_lack_of_memory_is_neither_a_full_store_nor_worth_a_retry() {
         let message = "tenure: not enough memory for the response".to_owned();
-        let problem = Problem::from(ClientError::Server { code: Code::ResourceExhausted, message });
+        let problem =
+            Problem::from(ClientError::Server { code: Code::ResourceExhausted, message: message.into() });
         assert_eq!(problem.status, StatusCode::PAYLOAD_TOO_LARGE);
     }
 }

@@ -12,6 +12,7 @@ pub mod capabilities;
 pub mod codec;
 pub mod limits;
 pub mod multiplex;
+pub mod reasons;
 
 #[allow(clippy::all, missing_docs, reason = "it is generated")]
 mod generated {

@@ -151,7 +151,7 @@ async fn next_in_queue(
         Ok(range) => range.kvs.into_iter().next(),
         // Compacted.
         Err(ClientError::Server { message, .. }) => {
-            return Ok(Err(Unknown::NextHolder { resource, why: message }));
+            return Ok(Err(Unknown::NextHolder { resource, why: message.to_string() }));
         }
         Err(error) => return Err(error),
     };

@@ -120,7 +120,7 @@ async fn head(client: &Client, name: &Bytes, len: usize, revision: i64) -> Resul
     let head = client.lock_heads(std::slice::from_ref(name), len, revision).await?.pop();
     head.ok_or_else(|| ClientError::Server {
         code: Code::Internal,
-        message: "a transaction lacks a result".to_owned(),
+        message: "a transaction lacks a result".into(),
     })
 }
 

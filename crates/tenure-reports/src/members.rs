@@ -135,7 +135,7 @@ pub fn is_answered<T>(answer: &Result<T, ClientError>) -> bool {
 pub fn why(error: ClientError) -> String {
     match error {
         ClientError::Connect { tried } => {
-            let mut reasons: Vec<_> = tried.into_iter().map(|(_, why)| why).collect();
+            let mut reasons: Vec<_> = tried.into_iter().map(|(_, why)| why.to_string()).collect();
             reasons.dedup();
             reasons.join("; ")
         }
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_refusal_counts_as_an_answer() {
-        let refusal = ClientError::Server { code: tonic::Code::OutOfRange, message: String::new() };
+        let refusal = ClientError::Server { code: tonic::Code::OutOfRange, message: "".into() };
         assert!(is_answered(&Err::<(), _>(refusal)) && is_answered(&Ok(())));
         assert!(!is_answered(&Err::<(), _>(ClientError::Connect { tried: Vec::new() })));
     }

@@ -59,10 +59,18 @@ pub(crate) enum Cause {
 }
 
 impl Refusal {
-    /// The words that mark the causes for which the client has a reason. Its errors keep only the text.
-    pub const UNKNOWN_CA: &str = "is signed by";
-    pub const EXPIRED: &str = "expired on";
-    pub const OTHER_HOST: &str = "is not valid for";
+    /// Whether no trusted CA has signed the certificate.
+    pub fn has_unknown_ca(&self) -> bool {
+        matches!(self.cause, Cause::UnknownCa(_) | Cause::OtherCaWithSameName)
+    }
+
+    pub fn has_expired(&self) -> bool {
+        matches!(self.cause, Cause::Expired(_))
+    }
+
+    pub fn is_for_other_host(&self) -> bool {
+        matches!(self.cause, Cause::OtherHost { .. } | Cause::ShortWildcard { .. })
+    }
 
     pub fn subject(&self) -> &str {
         self.subject.as_deref().unwrap_or("unknown")
@@ -91,16 +99,13 @@ impl Refusal {
 impl Cause {
     /// The cause and the remedy. Names are escaped, because anybody can send a certificate.
     fn words(&self) -> (String, &'static str) {
-        let signed_by = Refusal::UNKNOWN_CA;
-        let expired_on = Refusal::EXPIRED;
-        let not_valid_for = Refusal::OTHER_HOST;
         match self {
             Cause::OfCa(ca, cause) => {
                 let (cause, remedy) = cause.words();
                 (format!("depends on the issuer {ca:?}, which {cause}"), remedy)
             }
             Cause::Damaged => ("is damaged".into(), "issue it again"),
-            Cause::Expired(time) => (format!("{expired_on} {}", date(time)), "renew it"),
+            Cause::Expired(time) => (format!("expired on {}", date(time)), "renew it"),
             Cause::NotValidYet(time) => {
                 (format!("is not valid before {}", date(time)), "is the clock of this machine right?")
             }
@@ -110,11 +115,11 @@ impl Cause {
             ),
             Cause::Revoked => ("was revoked".into(), "issue a new one"),
             Cause::UnknownCa(ca) => (
-                format!("{signed_by} an unknown CA, {ca:?}"),
+                format!("is signed by an unknown CA, {ca:?}"),
                 "add this CA to the trusted file, or append it to the certificate if it is an intermediate CA",
             ),
             Cause::OtherCaWithSameName => (
-                format!("{signed_by} another CA with the same name as the trusted one"),
+                "is signed by another CA with the same name as the trusted one".to_owned(),
                 "add that CA to the trusted file",
             ),
             Cause::NotCa => ("is not a CA".into(), "use an issuer with basicConstraints=CA:TRUE"),
@@ -147,16 +152,16 @@ impl Cause {
                 "issue it with SHA-256, SHA-384 or SHA-512, and for RSA-PSS with a salt as long as the hash",
             ),
             Cause::OtherHost { wanted, names } if names.is_empty() => (
-                format!("has no host names, so it {not_valid_for} {wanted}"),
+                format!("has no host names, so it is not valid for {wanted}"),
                 "issue it with a subjectAltName",
             ),
             Cause::OtherHost { wanted, names } => (
-                format!("{not_valid_for} {wanted}, only for {}", names.join(", ").escape_debug()),
+                format!("is not valid for {wanted}, only for {}", names.join(", ").escape_debug()),
                 "issue it with this name in its subjectAltName",
             ),
             Cause::ShortWildcard { wanted, wildcard } => (
                 format!(
-                    "{not_valid_for} {wanted}: the wildcard {wildcard} needs at least two labels after the *"
+                    "is not valid for {wanted}: the wildcard {wildcard} needs at least two labels after the *"
                 ),
                 "issue it with the full name in its subjectAltName",
             ),

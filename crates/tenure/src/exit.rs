@@ -169,16 +169,16 @@ mod tests {
     }
 
     fn server(code: Code) -> ClientError {
-        ClientError::Server { code, message: String::new() }
+        ClientError::Server { code, message: "".into() }
     }
 
     #[test]
     fn every_kind_of_failure_has_its_code() {
         assert_eq!(code_of(Failure::Usage(String::new())), 2);
         assert_eq!(code_of(Failure::LeaseLost(String::new())), 75);
-        assert_eq!(code_of(ClientError::Tls { why: String::new() }), 2);
+        assert_eq!(code_of(ClientError::Tls { why: "".into() }), 2);
         assert_eq!(code_of(ClientError::Connect { tried: Vec::new() }), 69);
-        assert_eq!(code_of(ClientError::NotGrpc { endpoint: String::new(), why: String::new() }), 69);
+        assert_eq!(code_of(ClientError::NotGrpc { endpoint: String::new(), why: "".into() }), 69);
         assert_eq!(
             code_of(ClientError::Timeout {
                 endpoint: String::new(),
@@ -187,14 +187,17 @@ mod tests {
             }),
             124
         );
-        let unsure = |code| ClientError::Unsure { endpoint: String::new(), code, message: String::new() };
+        let unsure = |code| ClientError::Unsure { endpoint: String::new(), code, message: "".into() };
         assert_eq!((code_of(unsure(Code::Unavailable)), code_of(unsure(Code::Unknown))), (69, 1));
         assert_eq!(code_of(ClientError::LeaseNotFound { id: tenure_client::LeaseId(1) }), 3);
         assert_eq!(code_of(ClientError::OtherCluster { endpoint: String::new(), known: 1, found: 2 }), 1);
         assert_eq!(code_of(server(Code::NotFound)), 3);
         assert_eq!(code_of(server(Code::FailedPrecondition)), 4);
         let message = "etcdserver: role name not found".to_owned();
-        assert_eq!(code_of(ClientError::Server { code: Code::FailedPrecondition, message }), 3);
+        assert_eq!(
+            code_of(ClientError::Server { code: Code::FailedPrecondition, message: message.into() }),
+            3
+        );
         assert_eq!(code_of(server(Code::Unavailable)), 69);
         assert_eq!(code_of(server(Code::OutOfRange)), 1);
         assert_eq!(code_of(io::Error::from(io::ErrorKind::BrokenPipe)), 0);

@@ -1,7 +1,11 @@
 //! Hints that are printed after an error. The server's messages must stay as they are, because etcd's clients match on them. So the advice
 //! is on a separate line.
 
-use tenure_client::{ClientError, LeaseId, Reason, error::last_missing_permission};
+use tenure_agent::{
+    config::ConfigError, cron::CronError, services::ServiceError, web_session::WebSessionError,
+};
+use tenure_client::{ClientError, LeaseId, LockError, Reason};
+use tenure_reports::ReportError;
 
 use crate::{
     exit::{self, Failure},
@@ -27,31 +31,28 @@ pub fn bare_lease_id(name: &[u8]) -> Option<LeaseId> {
     str::from_utf8(name).ok().filter(|name| !name.contains('/'))?.parse().ok()
 }
 
-/// Prints a warning of a command that continues, with the hint about permissions if one is missing.
-pub fn warn(text: &str) {
-    print::warn(text);
-    if let Some(hint) = of_denial(text) {
-        print::note(&format!("hint: {hint}"));
-    }
-}
-
-/// The libraries wrap this error in many others, and background tasks report only its text.
-fn of_denial(text: &str) -> Option<String> {
-    (Reason::quoted_in(text) == Some(Reason::PermissionDenied)).then(|| match last_missing_permission() {
-        Some(missing) => format!(
-            "you need {}; see `tenure role allow` and `tenure user grant-role`",
-            print::shown(missing.as_bytes())
-        ),
-        None => {
-            "`tenure user get NAME --detail` shows what a user may do, and `tenure role allow` grants more"
-                .to_owned()
-        }
-    })
-}
-
 /// The last line that is printed after an error.
-pub fn of(error: &anyhow::Error) -> Option<String> {
-    of_denial(&format!("{error:#}")).or_else(|| of_client(error.downcast_ref()?).map(str::to_owned))
+pub fn of(error: &anyhow::Error) -> Option<&'static str> {
+    if error.chain().any(is_denial) {
+        return Some(
+            "`tenure user get NAME --detail` shows what a user may do, and `tenure role allow` grants more",
+        );
+    }
+    of_client(error.downcast_ref()?)
+}
+
+/// The libraries wrap this error in their own.
+fn is_denial(error: &(dyn std::error::Error + 'static)) -> bool {
+    macro_rules! inside {
+        ($($wrapper:ident),*) => {
+            $(if let Some($wrapper::Client(inner)) = error.downcast_ref() {
+                return inner.is_permission_denied();
+            })*
+        };
+    }
+    inside!(ConfigError, CronError, LockError, ReportError, ServiceError, WebSessionError);
+    matches!(error.downcast_ref(), Some(ConfigError::ParentDenied { .. }))
+        || error.downcast_ref().is_some_and(ClientError::is_permission_denied)
 }
 
 fn of_client(error: &ClientError) -> Option<&'static str> {
@@ -148,16 +149,15 @@ fn of_reason(reason: Reason) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use tenure_agent::config::ConfigError;
-    use tenure_client::Outcome;
-    use tonic::Code;
+    use tenure_client::{Outcome, error::Explanation};
+    use tonic::{Code, Status};
 
     use super::*;
 
     #[test]
     fn words_that_leave_open_what_to_do_get_a_hint_and_others_none() {
         let server = |message: &str| {
-            let message = message.to_owned();
+            let message = Explanation::of_status(&Status::unavailable(message));
             anyhow::Error::from(ClientError::Server { code: Code::Unavailable, message })
         };
         for (message, word) in [
@@ -172,9 +172,9 @@ mod tests {
             assert!(of(&server(message)).is_some_and(|hint| hint.contains(word)), "{message}");
         }
         assert_eq!(of(&server("etcdserver: lease already exists")), None);
-        let of_write = |of| ClientError::Broken { endpoint: String::new(), why: String::new(), of };
+        let of_write = |of| ClientError::Broken { endpoint: String::new(), why: "".into(), of };
         assert_eq!(
-            of(&of_write(Outcome::Unknown).into()).as_deref(),
+            of(&of_write(Outcome::Unknown).into()),
             Some("check the result before you repeat the command")
         );
         assert_eq!(of(&of_write(Outcome::NothingChanged).into()), None);
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_denial_keeps_its_hint_inside_other_errors() {
-        let message = "etcdserver: permission denied".to_owned();
+        let message = Explanation::new(Reason::PermissionDenied, "denied");
         let wrapped = ConfigError::from(ClientError::Server { code: Code::PermissionDenied, message });
         for error in [wrapped, ConfigError::ParentDenied { set: "a".to_owned(), parent: "b".to_owned() }] {
             assert!(of(&error.into()).is_some_and(|hint| hint.contains("tenure role allow")));
@@ -191,27 +191,22 @@ mod tests {
 
     #[test]
     fn errors_of_tls_name_the_flag_that_helps() {
-        for (why, word) in [
-            ("the server's certificate is signed by an unknown CA", "--cacert"),
-            ("this machine has no list of trusted CAs", "--cacert"),
-            ("the server's certificate expired on 2020-01-01", "renew"),
-            ("the server's certificate is not valid for a, only for b", "--endpoints"),
-            ("the server requires a client certificate", "--cert and --key"),
-            ("the server does not answer with TLS; is it a port without TLS?", "http://"),
-            (
-                "the server never answered, is it a peer URL? If it uses TLS, the endpoint needs https",
-                "https://",
-            ),
-            ("it answers with HTTP/1 or TLS", "https://"),
+        let hint = |reason| {
+            let tried = vec![("https://a:1".to_owned(), Explanation::new(reason, "it failed"))];
+            of(&ClientError::Connect { tried }.into())
+        };
+        for (reason, word) in [
+            (Reason::UnknownCa, "--cacert"),
+            (Reason::NoTrustedCas, "--cacert"),
+            (Reason::ServerCertificateExpired, "renew"),
+            (Reason::WrongServerName, "--endpoints"),
+            (Reason::ClientCertificateRefused, "--cert and --key"),
+            (Reason::ServerWithoutTls, "http://"),
+            (Reason::ServerMayNeedTls, "https://"),
         ] {
-            let error = ClientError::Connect { tried: vec![("https://a:1".to_owned(), why.to_owned())] };
-            assert!(of(&error.into()).is_some_and(|hint| hint.contains(word)), "{why}");
+            assert!(hint(reason).is_some_and(|hint| hint.contains(word)), "{reason:?}");
         }
         // A server has answered with TLS, so neither starting one nor https:// helps.
-        for why in ["the server's certificate was revoked", "the server supports neither TLS 1.2 nor TLS 1.3"]
-        {
-            let error = ClientError::Connect { tried: vec![("https://a:1".to_owned(), why.to_owned())] };
-            assert_eq!(of(&error.into()), None, "{why}");
-        }
+        assert_eq!(hint(Reason::OtherTlsFailure), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Reports an error of a command that keeps retrying. It prints a message when the error appears, changes or ends, and not at each retry.
 
-use crate::{hint, print};
+use crate::print;
 
 pub struct Problem {
     warning: Option<String>,
@@ -21,7 +21,7 @@ impl Problem {
     pub fn set(&mut self, warning: Option<String>) {
         match &warning {
             _ if warning == self.warning => {}
-            Some(warning) => hint::warn(warning),
+            Some(warning) => print::warn(warning),
             None => print::note(self.solved),
         }
         self.warning = warning;

@@ -286,11 +286,7 @@ impl Driver {
         for result in self.client.grant_all(vec![lease; number("count") as usize]).await? {
             let granted = result.map_err(|refusal| match &*refusal.reason {
                 "RESOURCE_HELD" => Failure("timeout", refusal.message),
-                _ => ClientError::Server {
-                    code: Code::from_i32(refusal.code as i32),
-                    message: refusal.message,
-                }
-                .into(),
+                _ => ClientError::of_refusal(refusal).into(),
             })?;
             let id = granted.id().0;
             let report = move || print("lease_lost", json!({"id": id}));

@@ -154,7 +154,7 @@ impl Mirror {
         if cache_prefix.is_empty() {
             // The server would take this for an ordinary lease.
             let message = "tenure: a strict cache needs a prefix that is not empty".to_owned();
-            return Err(ClientError::Server { code: tonic::Code::InvalidArgument, message });
+            return Err(ClientError::Server { code: tonic::Code::InvalidArgument, message: message.into() });
         }
         let _granting = self.granting.lock().await;
         let granted =

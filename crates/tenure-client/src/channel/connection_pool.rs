@@ -4,6 +4,7 @@
 use std::sync::{Arc, Weak};
 
 use super::call_channel::CallChannel;
+use crate::error::Explanation;
 
 /// Below the usual limit of 100, to leave room for unary requests.
 const STREAMS_PER_CONNECTION_MAX: usize = 80;
@@ -30,8 +31,8 @@ impl ConnectionPool {
     /// A connection with room for a stream. It awaits `dial` only if all are full.
     pub(super) async fn take(
         &self,
-        dial: impl Future<Output = Result<CallChannel, String>>,
-    ) -> Result<PooledChannel, String> {
+        dial: impl Future<Output = Result<CallChannel, Explanation>>,
+    ) -> Result<PooledChannel, Explanation> {
         let mut further = self.further.lock().await;
         further.retain(|pooled| pooled.strong_count() > 0);
         let mut pool = [Arc::clone(&self.first)].into_iter().chain(further.iter().filter_map(Weak::upgrade));

@@ -6,7 +6,7 @@ use tonic::transport::{self, Channel};
 
 use super::call_channel::Backoff;
 use crate::{
-    error::{ClientError, reason::root_cause},
+    error::{ClientError, Explanation},
     tls::Tls,
 };
 
@@ -44,7 +44,7 @@ impl Endpoint {
     /// With settings for TLS, endpoints without a scheme use it.
     pub fn parse(text: &str, dial_timeout: Duration, tls: Option<&Tls>) -> Result<Endpoint, ClientError> {
         let refuse = |why: &str| ClientError::Endpoint { endpoint: without_login(text), why: why.to_owned() };
-        let invalid = |error: transport::Error| refuse(&root_cause(&error));
+        let invalid = |error: transport::Error| refuse(&Explanation::of_root_cause(&error));
         let name = full_name(text, tls.is_some()).map_err(refuse)?;
         let settings = || tls.cloned().unwrap_or_default();
         // tonic would set up its own TLS for `https:`. So it connects to `http:`, and only its requests say `https:`.
@@ -82,19 +82,19 @@ impl Endpoint {
     }
 
     /// An error says why, without the endpoint.
-    pub async fn connect(&self) -> Result<Channel, String> {
+    pub async fn connect(&self) -> Result<Channel, Explanation> {
         let transport = self.transport.clone();
         let probed = transport.http2_keep_alive_interval(PROBE_INTERVAL).keep_alive_timeout(PROBE_TIMEOUT);
         self.open(probed).await
     }
 
     /// Connects without HTTP/2 pings. Instead, each request has a timeout.
-    pub async fn connect_with_limit(&self, request_timeout: Duration) -> Result<Channel, String> {
+    pub async fn connect_with_limit(&self, request_timeout: Duration) -> Result<Channel, Explanation> {
         self.open(self.transport.clone().timeout(request_timeout)).await
     }
 
     /// Why the server closes new connections, if the reason is the client's certificate.
-    pub async fn certificate_rejection(&self) -> Option<String> {
+    pub async fn certificate_rejection(&self) -> Option<Explanation> {
         match &self.security {
             Security::Tls(tls) => tls.certificate_rejection(self.transport.uri().clone()).await,
             Security::None | Security::TlsUnix(..) => None,
@@ -105,14 +105,14 @@ impl Endpoint {
     fn open(
         &self,
         transport: transport::Endpoint,
-    ) -> Pin<Box<dyn Future<Output = Result<Channel, String>> + Send + '_>> {
+    ) -> Pin<Box<dyn Future<Output = Result<Channel, Explanation>> + Send + '_>> {
         Box::pin(async move {
             let opened = match &self.security {
                 Security::None => transport.connect().await,
                 Security::Tls(tls) => tls.connect(&transport).await,
                 Security::TlsUnix(tls, path) => tls.connect_unix(&transport, path).await,
             };
-            opened.map_err(|error| root_cause(&error))
+            opened.map_err(|error| Explanation::of_root_cause(&error))
         })
     }
 }

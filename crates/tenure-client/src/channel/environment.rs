@@ -30,7 +30,7 @@ impl Client {
             (None, None) if ca.is_none() => return Client::new(endpoints, options),
             (None, None) => Tls::default(),
             (Some(certificate), Some(key)) => Tls::default().identity(certificate, key),
-            _ => return Err(ClientError::Tls { why: "set both TENURE_CERT and TENURE_CERT_KEY".to_owned() }),
+            _ => return Err(ClientError::Tls { why: "set both TENURE_CERT and TENURE_CERT_KEY".into() }),
         };
         Client::with_tls(endpoints, options, ca.into_iter().fold(tls, Tls::ca))
     }

@@ -21,10 +21,7 @@ use super::{
     connection_pool::ConnectionPool,
     endpoint::Endpoint,
 };
-use crate::error::{
-    ClientError, Failure, Outcome, Reason,
-    reason::{is_timeout, words},
-};
+use crate::error::{ClientError, Explanation, Failure, Outcome, Reason, reason::is_timeout};
 
 /// A member answers a request for its status by itself. If that takes longer, a proxy may have sent it to a failed member.
 const STATUS_HEDGE_DELAY: Duration = Duration::from_millis(400);
@@ -73,7 +70,7 @@ impl Link {
         endpoint: &Endpoint,
         index: usize,
         is_one_of_several: bool,
-    ) -> Result<Link, String> {
+    ) -> Result<Link, Explanation> {
         let link = Link::new(endpoint.connect().await?, endpoint, index);
         // With TLS 1.3, a server refuses the client's certificate only after the handshake.
         if is_one_of_several || endpoint.uses_tls() {
@@ -82,7 +79,7 @@ impl Link {
                 Err(ClientError::Broken { why, .. }) => {
                     return Err(endpoint.certificate_rejection().await.unwrap_or(why));
                 }
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(Explanation::with(error.reason(), error.to_string())),
             }
         }
         Ok(link)
@@ -178,7 +175,7 @@ impl Link {
     /// The error for a member that hangs. For reads only.
     pub(crate) fn hangs(&self) -> ClientError {
         let why = "the server has stopped responding".to_owned();
-        ClientError::Broken { endpoint: self.endpoint.clone(), why, of: Outcome::NothingChanged }
+        ClientError::Broken { endpoint: self.endpoint.clone(), why: why.into(), of: Outcome::NothingChanged }
     }
 
     /// The error for a failed request on this connection.
@@ -197,7 +194,11 @@ impl Link {
             ClientError::Broken { endpoint, why, of }
                 if !self.connection.has_answered.load(Ordering::Relaxed) && !is_timeout(&why) =>
             {
-                let why = format!("{why}; the server never answered, {}", self.close_hint());
+                let (reason, hint) = self.close_hint();
+                let why = Explanation::new(
+                    why.reason().unwrap_or(reason),
+                    format!("{why}; the server never answered, {hint}"),
+                );
                 ClientError::Broken { endpoint, why, of }
             }
             error => error,
@@ -206,11 +207,11 @@ impl Link {
 
     /// Why a server may close a new connection without an answer. On its peer URL, a member does so if the client does not use the peer
     /// protocol.
-    fn close_hint(&self) -> String {
+    fn close_hint(&self) -> (Reason, &'static str) {
         if self.endpoint.starts_with("https:") {
-            format!("does it require another {}?", words::CLIENT_CERTIFICATE)
+            (Reason::ClientCertificateRefused, "does it require another client certificate?")
         } else {
-            format!("is it a peer URL? {}", words::NEEDS_HTTPS)
+            (Reason::ServerMayNeedTls, "is it a peer URL? If it uses TLS, the endpoint needs https")
         }
     }
 }

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use super::{Client, Repeat, client_channel::Token};
 use crate::{
     clock::{Deadline, Moment},
-    error::{ClientError, Failure, Reason},
+    error::{ClientError, Explanation, Failure, Reason},
 };
 
 /// The pause after a refused password. It starts with the minimum and doubles up to the maximum.
@@ -74,7 +74,7 @@ struct State {
 /// The server did not accept the password.
 struct Refusal {
     code: Code,
-    message: String,
+    message: Explanation,
     pause: Duration,
     /// Until then, the password is not sent again.
     until: Deadline,
@@ -102,7 +102,7 @@ impl Account {
     pub(super) fn login_error(&self) -> Option<ClientError> {
         let Account::User(user) = self else { return None };
         let status = user.login_error.borrow().clone()?;
-        Some(ClientError::Server { code: status.code(), message: status.message().to_owned() })
+        Some(ClientError::Server { code: status.code(), message: Explanation::of_status(&status) })
     }
 
     /// Whether the next request needs no login.

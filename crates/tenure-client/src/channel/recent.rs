@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{Client, link::Link};
-use crate::error::ClientError;
+use crate::error::{ClientError, Explanation};
 
 /// A new connection is reused for this long without another check that it works.
 const KEEP_TIME: Duration = Duration::from_secs(1);
@@ -21,7 +21,7 @@ pub(super) type Recent = Arc<Mutex<Option<Link>>>;
 
 impl Client {
     /// A link to an endpoint. If there are several endpoints, its member has just answered.
-    pub(super) async fn reach(&self, index: usize) -> Result<Link, String> {
+    pub(super) async fn reach(&self, index: usize) -> Result<Link, Explanation> {
         if self.shared.endpoints.len() == 1 {
             return self.dial(index).await;
         }
@@ -33,7 +33,7 @@ impl Client {
             }
             // In a task, so that the handshake goes on if another member answers first.
             let dialed = tokio::spawn(self.clone().dial_and_keep(index, recent)).await;
-            dialed.unwrap_or_else(|_| Err(ClientError::SHUT_DOWN.to_string()))
+            dialed.unwrap_or_else(|_| Err(ClientError::SHUT_DOWN.to_string().into()))
         })
         .await
     }
@@ -42,7 +42,7 @@ impl Client {
         self,
         index: usize,
         mut recent: OwnedMutexGuard<Option<Link>>,
-    ) -> Result<Link, String> {
+    ) -> Result<Link, Explanation> {
         *recent = None;
         let link = recent.insert(self.dial(index).await?).clone();
         let recent = Arc::downgrade(&self.shared.recent[index]);

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     clock::Moment,
-    error::{ClientError, Outcome, denial},
+    error::{ClientError, Outcome},
 };
 
 /// The hedge delay is the timeout divided by this number, within the limits below. The rest of the timeout is for connecting to another
@@ -318,11 +318,7 @@ impl<R: Renewal> Open<R> {
         match self.answers.message().await {
             Ok(Some(answer)) => Ok(Answered { open: self, sent_at, answer }),
             Ok(None) => Err(ClientError::Protocol { what: "the server closed the keep-alive stream" }),
-            Err(status) => {
-                let error = self.link.error(&status, Outcome::NothingChanged);
-                denial::remember_for_renewal(&error);
-                Err(error)
-            }
+            Err(status) => Err(self.link.error(&status, Outcome::NothingChanged).of_renewal()),
         }
     }
 }
@@ -330,21 +326,5 @@ impl<R: Renewal> Open<R> {
 impl<R: Renewal> Answered<R> {
     fn checked(self, cluster: &mut ClusterCheck) -> Result<Answered<R>, ClientError> {
         cluster.check(R::header(&self.answer), &self.open.link.endpoint).map(|()| self)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_delay_of_the_server_does_not_shorten_the_hedge_delay() {
-        for ttl in [100, 1000, 10_000, 600_000].map(Duration::from_millis) {
-            // Web sessions need their answers within a tenth of the TTL, other leases within a third.
-            for needed_within in [ttl / 10, ttl / 3] {
-                let left = hedge_delay(needed_within, delay_after(ttl / 3)) - server_delay_max(ttl);
-                assert!(left >= hedge_delay(needed_within, Duration::ZERO), "{ttl:?}");
-            }
-        }
     }
 }

@@ -264,10 +264,8 @@ impl<P: Position> ResumableStream<P> {
                 Ok(true)
             }
             // etcd opens the stream with any token, and checks it when it creates the watch.
-            Err(ClientError::WatchEnded { reason })
-                if Reason::of_message(&reason).is_some_and(Reason::refuses_token) =>
-            {
-                let error = link.error(&Status::unauthenticated(reason), Outcome::NothingChanged);
+            Err(ClientError::WatchEnded { reason }) if reason.reason().is_some_and(Reason::refuses_token) => {
+                let error = link.error(&Status::unauthenticated(&*reason), Outcome::NothingChanged);
                 self.failed(error)
             }
             Err(error) => Err(error),

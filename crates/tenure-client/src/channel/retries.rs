@@ -2,10 +2,7 @@
 
 use tonic::{Code, Status};
 
-use crate::error::{
-    Failure, Reason,
-    reason::{is_outdated_write_id, is_unsent},
-};
+use crate::error::{Failure, Reason, reason::is_unsent};
 
 /// Whether a request can be retried if the outcome of the first attempt is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +63,7 @@ pub(super) struct RetryDecision {
 impl RetryDecision {
     pub(super) fn of(status: &Status, has_other_endpoints: bool) -> RetryDecision {
         let failure = Failure::of(status);
-        let reason = Reason::of_message(status.message());
+        let reason = Reason::of_status(status);
         // All members refuse locks after a restore, and for longer than a call lasts.
         let is_unavailable = failure != Failure::Answered
             || (status.code() == Code::Unavailable && reason != Some(Reason::LocksWait));
@@ -75,7 +72,8 @@ impl RetryDecision {
             // A learner refuses most requests without executing anything. A voter accepts them.
             Some(Reason::NeedsVoter) => has_other_endpoints,
             // The count may come from a member that is far behind.
-            _ => is_outdated_write_id(status),
+            Some(Reason::WriteIdOutdated) => true,
+            _ => false,
         };
         RetryDecision {
             leaves_member: is_unavailable || is_refused,
@@ -89,8 +87,7 @@ impl RetryDecision {
 
 /// The client has exceeded a limit, such as its request rate. The pauses between retries slow it down.
 pub(super) fn is_limited(status: &Status) -> bool {
-    status.code() == Code::ResourceExhausted
-        && Reason::of_message(status.message()) == Some(Reason::TooManyRequests)
+    status.code() == Code::ResourceExhausted && Reason::of_status(status) == Some(Reason::TooManyRequests)
 }
 
 #[cfg(test)]
@@ -145,7 +142,10 @@ mod tests {
         let status = Status::resource_exhausted("tenure: not enough memory for the response");
         let decision = RetryDecision::of(&status, true);
         assert!(!decision.leaves_member && !decision.is_untouched);
-        let error = ClientError::Server { code: status.code(), message: status.message().to_owned() };
+        let error = ClientError::Server {
+            code: status.code(),
+            message: crate::error::Explanation::of_status(&status),
+        };
         assert_eq!((error.reason(), error.is_transient()), (Some(Reason::NotEnoughMemory), false));
     }
 }

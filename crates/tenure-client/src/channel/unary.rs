@@ -21,10 +21,7 @@ use super::{
     retries::{Repeat, RetryDecision, Rules, is_limited},
     write_id::{KnownSupport, Support, WriteId},
 };
-use crate::error::{
-    ClientError, Outcome, Reason,
-    reason::{is_misplaced_write_id, is_outdated_write_id},
-};
+use crate::error::{ClientError, Outcome, Reason, reason::is_misplaced_write_id};
 
 /// The pause before a retry. It starts with the minimum and doubles up to the maximum.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
@@ -320,7 +317,7 @@ impl Call<'_> {
         if sent_count > 1 || (sent_count == 1 && is_lost) {
             self.lost_at = Some(link.endpoint.clone());
         }
-        if matches!(&failure, RoundError::Failed(status) if is_outdated_write_id(status)) {
+        if error.reason() == Some(Reason::WriteIdOutdated) {
             self.known(link).forget();
             return (error, self.lost_at.is_none());
         }
@@ -338,7 +335,7 @@ impl Call<'_> {
         match error {
             error if error.is_unknown() || holds_for_all_attempts => error,
             ClientError::Server { code, message } => ClientError::Unsure { endpoint, code, message },
-            error => ClientError::Broken { endpoint, why: error.to_string(), of: Outcome::Unknown },
+            error => ClientError::Broken { endpoint, why: error.to_string().into(), of: Outcome::Unknown },
         }
     }
 

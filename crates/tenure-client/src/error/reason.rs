@@ -1,14 +1,13 @@
-//! Classifies errors by their messages. No other file of the client, the agent or the program reads a message: they use [`Reason`].
+//! Classifies the errors of servers. No other file of the client, the agent or the program reads a message: they use [`Reason`].
 //!
-//! Messages are all that we have. etcd's API has few codes, so its messages are fixed, and Tenure sends the same ones. The variants of
-//! [`ClientError`] are public, so they cannot gain a field. Our own sentences are built from the constants that this file searches for.
+//! Tenure names the cause of its own errors in a trailer. etcd's API has few codes, so its messages are fixed, and Tenure sends the same ones.
 
-use tenure_x509::Refusal;
+use tenure_proto::reasons;
 use tonic::{Code, Status};
 
-use super::{ClientError, Failure, denial};
+use super::{Explanation, Failure};
 
-/// Why a request failed, in more detail than its gRPC code; see [`ClientError::reason`].
+/// Why a request failed, in more detail than its gRPC code; see [`ClientError::reason`](super::ClientError::reason).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
@@ -58,7 +57,7 @@ pub enum Reason {
     InvalidToken,
     /// Users or roles have changed since the token was issued.
     OldToken,
-    /// The user lacks a permission; see [`last_missing_permission`](crate::error::last_missing_permission).
+    /// The user lacks a permission; see [`ClientError::missing_permission`](super::ClientError::missing_permission).
     PermissionDenied,
     /// Authentication cannot be enabled without the user `root`.
     NoRootUser,
@@ -77,6 +76,7 @@ pub enum Reason {
     /// The permission cannot be revoked, because the role has none for exactly this range.
     PermissionNotGranted,
 
+    // The more exact reasons for a failed connection come first.
     /// No trusted CA has signed the server's certificate.
     UnknownCa,
     /// No CA was given, and this machine has no list of them.
@@ -109,9 +109,11 @@ pub enum Reason {
     LockDelay,
     /// The cluster was just restored, and grants no new locks yet. It has not executed the request.
     LocksWait,
+    /// The cluster cannot tell from the ID of a write whether it has applied that before. It has not executed this attempt.
+    WriteIdOutdated,
 }
 
-/// The messages of servers. Those of etcd lack their [prefixes](without_prefixes).
+/// etcd's messages, without their [prefixes](without_prefixes). Tenure sends them too.
 const OF_SERVERS: &[(&str, Reason)] = &[
     ("key not found", Reason::KeyNotFound),
     ("required revision has been compacted", Reason::Compacted),
@@ -120,20 +122,16 @@ const OF_SERVERS: &[(&str, Reason)] = &[
     ("database space exceeded", Reason::StoreFull),
     ("too many requests", Reason::TooManyRequests),
     ("no leader", Reason::NoLeader),
-    ("tenure: the disk of this member does not keep up with the cluster", Reason::LeftBehind),
     ("there is no connection available", Reason::LeftBehind),
     ("unhealthy cluster", Reason::UnhealthyCluster),
     ("re-configuration failed due to not enough started members", Reason::NotEnoughStarted),
     ("rpc not supported for learner", Reason::NeedsVoter),
-    // It begins like the next one, so it must come first.
     ("can only promote a learner member which is in sync with leader", Reason::LearnerBehind),
     ("can only promote a learner member", Reason::NotALearner),
     ("too many learner members in cluster", Reason::TooManyLearners),
     ("Peer URLs already exists", Reason::PeerUrlExists),
     ("corrupt cluster", Reason::Corrupt),
     ("authentication is not enabled", Reason::AuthNotEnabled),
-    ("tenure: lock delay after a restore", Reason::LockDelay),
-    ("tenure: authentication was enabled", Reason::AuthWasEnabled),
     ("user name is empty", Reason::LoginRequired),
     ("authentication failed, invalid user ID or password", Reason::LoginFailed),
     ("invalid auth token", Reason::InvalidToken),
@@ -153,97 +151,58 @@ const OF_SERVERS: &[(&str, Reason)] = &[
 const OF_ETCD: &[(&str, Reason)] =
     &[("authentication failed, password was given for no password user", Reason::LoginFailed)];
 
+/// Tenure's own errors: the name in the trailer, and how a server of `a24bf995`, which sends no name, begins the message.
+const OF_TENURE: &[(&str, &str, Reason)] = &[
+    (
+        reasons::CACHES_NOT_ALLOWED,
+        "tenure: the prefix does not allow strict caches",
+        Reason::CachesNotAllowed,
+    ),
+    (reasons::TOO_MANY_CACHES, "tenure: too many strict caches", Reason::TooManyCaches),
+    (reasons::AUTH_WAS_ENABLED, "tenure: authentication was enabled", Reason::AuthWasEnabled),
+    (reasons::LEFT_BEHIND, "tenure: the disk of this member does not keep up", Reason::LeftBehind),
+    (reasons::NOT_ENOUGH_MEMORY, "tenure: not enough memory", Reason::NotEnoughMemory),
+    (reasons::LOCK_DELAY, "tenure: lock delay after a restore", Reason::LockDelay),
+    (reasons::LOCKS_WAIT, "tenure: no new locks for another ", Reason::LocksWait),
+    (reasons::WRITE_ID_OUTDATED, "tenure: the write ID is out of date", Reason::WriteIdOutdated),
+    (reasons::NEEDS_UPGRADE, "tenure: some members run an older", Reason::NeedsUpgrade),
+    (reasons::NEEDS_UPGRADE, "tenure: all members must support this call", Reason::NeedsUpgrade),
+    (reasons::NEEDS_UPGRADE, "tenure: this call needs the new formats", Reason::NeedsUpgrade),
+    (reasons::NEEDS_UPGRADE, "tenure: cannot finish the upgrade, because member", Reason::NeedsUpgrade),
+];
+
 const ETCD: &str = "etcdserver: ";
 
-/// The words that mark our own sentences about connections. Build each such sentence from one of them. Then rewording it keeps its reason.
-pub(crate) mod words {
-    pub const SERVER_CERTIFICATE: &str = "the server's certificate";
-    pub const CLIENT_CERTIFICATE: &str = "client certificate";
-    pub const NO_TRUSTED_CAS: &str = "this machine has no list of trusted CAs";
-    pub const PORT_WITHOUT_TLS: &str = "is it a port without TLS?";
-    pub const NEEDS_HTTPS: &str = "If it uses TLS, the endpoint needs https";
-    pub const HTTP1_OR_TLS: &str = "it answers with HTTP/1 or TLS";
-    pub const NO_HTTP2: &str = "the server does not offer HTTP/2 on this port, so it is not for gRPC";
-    pub const OTHER_TLS_VERSION: &str = "the server supports neither TLS 1.2 nor TLS 1.3";
-}
-
-impl ClientError {
-    /// Why the request failed, if this crate knows the error. It is the same for Tenure and etcd. Use it instead of the message.
-    ///
-    /// ```no_run
-    /// # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::ClientError> {
-    /// use tenure_client::Reason;
-    ///
-    /// match client.role_add("reader").await {
-    ///     Err(error) if error.reason() == Some(Reason::RoleExists) => println!("it exists already"),
-    ///     added => drop(added?),
-    /// }
-    /// # Ok(()) }
-    /// ```
-    pub fn reason(&self) -> Option<Reason> {
-        match self {
-            // All released clients search for these words, so the server must keep them.
-            ClientError::Server { code: Code::FailedPrecondition, message }
-                if message.starts_with("tenure: ") && message.contains(" runs an older version") =>
-            {
-                Some(Reason::NeedsUpgrade)
-            }
-            ClientError::Server { code: Code::FailedPrecondition, message }
-                if message.contains(" does not allow strict caches") =>
-            {
-                Some(Reason::CachesNotAllowed)
-            }
-            ClientError::Server { code: Code::ResourceExhausted, message }
-                if message.contains(" strict caches, and the cluster ") =>
-            {
-                Some(Reason::TooManyCaches)
-            }
-            // This is tonic's own error.
-            ClientError::Server { message, .. } if message.contains("message length too large") => {
-                Some(Reason::ResponseTooLarge)
-            }
-            ClientError::Server { message, .. }
-            | ClientError::Unsure { message, .. }
-            | ClientError::WatchEnded { reason: message } => Reason::of_message(message),
-            ClientError::Connect { tried } => of_connections(tried.iter().map(|(_, why)| why)),
-            ClientError::Tls { why } | ClientError::Broken { why, .. } | ClientError::NotGrpc { why, .. } => {
-                of_connections([why].into_iter())
-            }
-            ClientError::Unsupported { .. } => Some(Reason::NeedsUpgrade),
-            ClientError::Compacted { .. } => Some(Reason::Compacted),
-            ClientError::LeaseNotFound { .. } => Some(Reason::LeaseNotFound),
-            _ => None,
-        }
-    }
-
-    /// The server's error for a missing permission.
-    pub(crate) fn permission_denied(missing: &str) -> ClientError {
-        denial::remember(Some(missing.to_owned()));
-        ClientError::Server { code: Code::PermissionDenied, message: format!("{ETCD}permission denied") }
-    }
-}
+/// The message for a denial that a server has reported without an error.
+pub(super) const PERMISSION_DENIED: &str = "etcdserver: permission denied";
 
 impl Reason {
-    /// The reason of the first refusal by a server that a text quotes. Use it where only the text of an error is left, such as in
-    /// [`Session::refusal`](crate::Session::refusal). Otherwise, use [`ClientError::reason`].
-    pub fn quoted_in(text: &str) -> Option<Reason> {
-        let mut quotes = text.split(ETCD).skip(1).map(without_prefixes);
-        quotes.find_map(|quote| look_up(|known| quote.starts_with(known)))
+    pub(crate) fn of_status(status: &Status) -> Option<Reason> {
+        match status.metadata().get(reasons::TRAILER) {
+            Some(name) => Reason::named(name.to_str().ok()?),
+            None => Reason::of_message(status.message()),
+        }
     }
 
-    /// The reason of one message of a server.
+    /// The reason with this name in a trailer or in a refused grant.
+    pub(crate) fn named(name: &str) -> Option<Reason> {
+        OF_TENURE.iter().find(|(known, ..)| *known == name).map(|(.., reason)| *reason)
+    }
+
+    /// The reason of a message that came without a name.
     pub(crate) fn of_message(message: &str) -> Option<Reason> {
-        if message.starts_with("tenure: not enough memory") {
-            return Some(Reason::NotEnoughMemory);
+        if let Some((.., reason)) = OF_TENURE.iter().find(|(_, start, _)| message.starts_with(start)) {
+            return Some(*reason);
         }
-        if message.starts_with("tenure: no new locks for another ") {
-            return Some(Reason::LocksWait);
+        // This is tonic's own error.
+        if message.contains("message length too large") {
+            return Some(Reason::ResponseTooLarge);
         }
         let message = without_prefixes(message);
         if message.starts_with("too many requests: ") {
             return Some(Reason::TooManyRequests);
         }
-        look_up(|known| message == known)
+        OF_SERVERS.iter().chain(OF_ETCD).find(|(known, _)| *known == message).map(|(_, reason)| *reason)
     }
 
     /// Whether the server did not execute the request because of its token. It ignores the token, and asks for a login, if authentication
@@ -253,36 +212,10 @@ impl Reason {
     }
 }
 
-/// The reason of the first known message that matches.
-fn look_up(matches: impl Fn(&str) -> bool) -> Option<Reason> {
-    OF_SERVERS.iter().chain(OF_ETCD).find(|(known, _)| matches(known)).map(|(_, reason)| *reason)
-}
-
 /// etcd begins a message with the names of its packages, which differ between versions and calls.
 fn without_prefixes(message: &str) -> &str {
     let message = message.rsplit_once(ETCD).map_or(message, |(_, rest)| rest);
     ["mvcc: ", "auth: "].iter().find_map(|prefix| message.strip_prefix(prefix)).unwrap_or(message)
-}
-
-/// If several endpoints have failed, the most exact reason counts.
-fn of_connections<'a>(whys: impl Iterator<Item = &'a String> + Clone) -> Option<Reason> {
-    let of_certificate = |cause| format!("{} {cause}", words::SERVER_CERTIFICATE);
-    let marks = [
-        (&*of_certificate(Refusal::UNKNOWN_CA), Reason::UnknownCa),
-        (words::NO_TRUSTED_CAS, Reason::NoTrustedCas),
-        (&*of_certificate(Refusal::EXPIRED), Reason::ServerCertificateExpired),
-        (Refusal::OTHER_HOST, Reason::WrongServerName),
-        (words::CLIENT_CERTIFICATE, Reason::ClientCertificateRefused),
-        (words::PORT_WITHOUT_TLS, Reason::ServerWithoutTls),
-        (words::NEEDS_HTTPS, Reason::ServerMayNeedTls),
-        (words::HTTP1_OR_TLS, Reason::ServerMayNeedTls),
-        (words::SERVER_CERTIFICATE, Reason::OtherTlsFailure),
-        (words::OTHER_TLS_VERSION, Reason::OtherTlsFailure),
-        (words::NO_HTTP2, Reason::OtherTlsFailure),
-        // The sentences of rustls.
-        ("certificate", Reason::OtherTlsFailure),
-    ];
-    marks.iter().find(|(mark, _)| whys.clone().any(|why| why.contains(mark))).map(|(_, reason)| *reason)
 }
 
 /// An alarm among the `errors` of a member's status.
@@ -317,12 +250,7 @@ pub(super) fn is_unsupported(status: &Status) -> bool {
         && (text.is_empty() || text.starts_with("unknown service") || text.starts_with("unknown method"))
 }
 
-/// Whether the cluster did not execute a write, because it cannot tell from its ID whether it has done so before.
-pub(crate) fn is_outdated_write_id(status: &Status) -> bool {
-    status.code() == Code::FailedPrecondition && status.message() == "tenure: the write ID is out of date"
-}
-
-/// Whether a member did not execute a write, because it takes no ID for this method. `a24bf995` takes none for users, roles and `Break`.
+/// Whether a member did not execute a write, because it takes no ID for this method. `a24bf995` takes it for fewer methods.
 pub(crate) fn is_misplaced_write_id(status: &Status) -> bool {
     status.code() == Code::InvalidArgument
         && status.message() == "tenure: this method does not support tenure-write-id"
@@ -356,53 +284,49 @@ pub(crate) fn is_timeout(message: &str) -> bool {
 
 /// Recognizes the errors that tonic and h2 return for an HTTP server without gRPC. A proxy that lost its server answers `UNAVAILABLE`,
 /// which is a different case.
-pub(super) fn speaks_no_grpc(failure: Failure, status: &Status) -> Option<String> {
+pub(super) fn speaks_no_grpc(failure: Failure, status: &Status) -> Option<Explanation> {
     let text = status.message();
     match failure {
         // tonic takes the first letters of a text page for the header of a message.
         Failure::Answered if text.contains("invalid compression flag") => {
             let http = text.rsplit_once("response with status: ").map(|(_, http)| format!("HTTP {http}"));
-            Some(http.unwrap_or_else(|| text.to_owned()))
+            Some(http.unwrap_or_else(|| text.to_owned()).into())
         }
         Failure::Answered
             if text.starts_with("grpc-status header missing") && status.code() != Code::Unavailable =>
         {
-            Some(text.to_owned())
+            Some(text.into())
         }
         // "HTTP/1.1 4…" or an alert of TLS where a frame should begin.
-        Failure::Broken if root_cause(status).contains("frame with invalid size") => {
-            Some(words::HTTP1_OR_TLS.to_owned())
+        Failure::Broken if Explanation::of_root_cause(status).contains("frame with invalid size") => {
+            Some(Explanation::new(Reason::ServerMayNeedTls, "it answers with HTTP/1 or TLS"))
         }
         _ => None,
-    }
-}
-
-/// The last error of a chain: "Connection refused" instead of "transport error".
-pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut last = error;
-    while let Some(source) = last.source() {
-        last = source;
-    }
-    match last.to_string() {
-        // The timeout of a connection attempt. Its text does not say what timed out.
-        text if text == "deadline has elapsed" => "connecting timed out".to_owned(),
-        text => text,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ClientError;
 
     fn of(message: &str) -> Option<Reason> {
-        ClientError::Server { code: Code::Unknown, message: message.to_owned() }.reason()
+        Reason::of_status(&Status::unknown(message))
     }
 
     #[test]
-    fn each_message_has_its_own_reason_also_if_it_is_quoted() {
+    fn each_message_has_its_own_reason() {
         for (message, reason) in OF_SERVERS {
             assert_eq!(of(&format!("etcdserver: {message}")), Some(*reason));
-            assert_eq!(Reason::quoted_in(&format!("a: etcdserver: {message}; retrying")), Some(*reason));
+        }
+    }
+
+    #[test]
+    fn a_trailer_decides_instead_of_the_message() {
+        for (name, message, reason) in OF_TENURE {
+            let mut status = Status::unknown("tenure: other words");
+            status.metadata_mut().insert(reasons::TRAILER, name.parse().expect("a valid value"));
+            assert_eq!([Reason::of_status(&status), of(message)], [Some(*reason); 2]);
         }
     }
 
@@ -422,15 +346,14 @@ mod tests {
     #[test]
     fn names_and_errors_of_files_have_no_reason() {
         assert_eq!(of("resource etcdserver: permission denied is held"), None);
-        assert_eq!(Reason::quoted_in("cannot write a.json: permission denied"), None);
-        let tried = vec![("http://certificate:1".to_owned(), "Connection refused".to_owned())];
+        let tried = vec![("http://certificate:1".to_owned(), "Connection refused".into())];
         assert_eq!(ClientError::Connect { tried }.reason(), None);
     }
 
     #[test]
     fn the_most_exact_reason_of_all_endpoints_counts() {
-        let whys = ["Connection refused", words::OTHER_TLS_VERSION, words::PORT_WITHOUT_TLS];
-        let tried = whys.map(|why| (String::new(), why.to_owned())).to_vec();
+        let reasons = [None, Some(Reason::OtherTlsFailure), Some(Reason::ServerWithoutTls)];
+        let tried = reasons.map(|reason| (String::new(), Explanation::with(reason, String::new()))).to_vec();
         assert_eq!(ClientError::Connect { tried }.reason(), Some(Reason::ServerWithoutTls));
     }
 }

@@ -135,10 +135,7 @@ impl Claim {
     async fn enter_with_retries(mut self, value: Bytes, mut entry: Entry) -> Result<Claim, ClientError> {
         let value = self.mode.value().unwrap_or(value);
         loop {
-            let entered = self.try_enter(&value, entry).await;
-            if entered.as_ref().is_err_and(ClientError::is_permission_denied) {
-                crate::error::denial::remember_for_locks(&self.names);
-            }
+            let entered = self.try_enter(&value, entry).await.map_err(|error| self.explain_denial(error));
             let refusal = entered.as_ref().err().filter(|error| error.reason() == Some(Reason::LocksWait));
             self.session.set_lock_wait(refusal.map(ToString::to_string));
             // After such a refusal, only the caller knows whether it still wants to wait.
@@ -161,6 +158,17 @@ impl Claim {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// The server names only the first key that it has refused. A key in a queue is of no use, because it differs for each lease.
+    fn explain_denial(&self, error: ClientError) -> ClientError {
+        let prefixes = self.names.iter().map(|name| format!("{}/", String::from_utf8_lossy(name)));
+        if error.missing_permission().is_some_and(|key| !prefixes.clone().any(|prefix| key.contains(&prefix)))
+        {
+            return error;
+        }
+        let queues: Vec<_> = prefixes.map(|prefix| format!("{prefix} --prefix")).collect();
+        error.needing(format!("readwrite permission for {}", queues.join(" and ")))
     }
 
     fn expect_orphans(&self) {

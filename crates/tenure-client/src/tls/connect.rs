@@ -16,7 +16,7 @@ use tonic::{
 use tower::{ServiceExt, service_fn};
 
 use super::{Tls, explain};
-use crate::error::ClientError;
+use crate::error::{ClientError, Explanation};
 
 /// How long to wait for the alert with which a server rejects the client's certificate. It normally follows the handshake at once.
 const ALERT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,14 +36,14 @@ impl Tls {
         host: &str,
     ) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>, ClientError> {
         let stream = self.handshake(stream, host, Some(b"http/1.1")).await;
-        stream.map_err(|why| ClientError::Tls { why: why.to_string() })
+        stream.map_err(|why| ClientError::Tls { why: Explanation::of_root_cause(&*why) })
     }
 
     /// Completes a handshake with any server, and closes the connection. It offers no protocol (ALPN), because servers refuse those
     /// that they do not speak.
     pub async fn check_handshake(&self, stream: TcpStream, host: &str) -> Result<(), ClientError> {
         let stream = self.handshake(stream, host, None).await;
-        let mut stream = stream.map_err(|why| ClientError::Tls { why: why.to_string() })?;
+        let mut stream = stream.map_err(|why| ClientError::Tls { why: Explanation::of_root_cause(&*why) })?;
         // Servers log a connection that ends without `close_notify`.
         let _ = stream.shutdown().await;
         Ok(())
@@ -76,7 +76,7 @@ impl Tls {
 
     /// Finds out why a server closes new connections. With TLS 1.3, it checks the client's certificate after the handshake. If the client
     /// has sent a request by then, the reason is often lost, so this sends nothing.
-    pub(crate) async fn certificate_rejection(&self, uri: Uri) -> Option<String> {
+    pub(crate) async fn certificate_rejection(&self, uri: Uri) -> Option<Explanation> {
         let mut stream = self.dial(uri).await.ok()?;
         let answer = time::timeout(ALERT_TIMEOUT, stream.read_u8()).await.ok()?;
         explain::alert(&answer.err()?)
@@ -95,7 +95,7 @@ impl Tls {
     {
         let stream = self.handshake(stream, host, Some(b"h2")).await?;
         if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
-            return Err("the server does not offer HTTP/2 on this port, so it is not for gRPC".into());
+            return Err(explain::no_http2().into());
         }
         Ok(stream)
     }

@@ -2,49 +2,72 @@
 
 use std::io;
 
+use tenure_x509::Refusal;
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
 use super::reason;
-use crate::error::reason::words::{
-    CLIENT_CERTIFICATE, NO_HTTP2, OTHER_TLS_VERSION, PORT_WITHOUT_TLS, SERVER_CERTIFICATE,
-};
+use crate::error::{Explanation, Reason};
 
 /// Why the handshake failed.
-pub fn handshake(error: &io::Error) -> String {
+pub fn handshake(error: &io::Error) -> Explanation {
+    let without_tls =
+        |what| Explanation::new(Reason::ServerWithoutTls, format!("{what}; is it a port without TLS?"));
     match of_rustls(error) {
-        Some(Error::InvalidCertificate(CertificateError::Other(refusal))) => {
-            format!("{SERVER_CERTIFICATE} {refusal}")
+        Some(Error::InvalidCertificate(CertificateError::Other(other))) => {
+            let reason = match other.0.downcast_ref::<Refusal>() {
+                Some(refusal) if refusal.has_unknown_ca() => Reason::UnknownCa,
+                Some(refusal) if refusal.has_expired() => Reason::ServerCertificateExpired,
+                Some(refusal) if refusal.is_for_other_host() => Reason::WrongServerName,
+                _ => Reason::OtherTlsFailure,
+            };
+            Explanation::new(reason, format!("the server's certificate {other}"))
         }
-        Some(Error::InvalidMessage(_)) => format!("the server does not answer with TLS; {PORT_WITHOUT_TLS}"),
-        Some(other) => alert(error).unwrap_or_else(|| other.to_string()),
+        Some(other @ (Error::InvalidCertificate(_) | Error::NoCertificatesPresented)) => {
+            Explanation::new(Reason::OtherTlsFailure, other.to_string())
+        }
+        Some(Error::InvalidMessage(_)) => without_tls("the server does not answer with TLS"),
+        Some(other) => alert(error).unwrap_or_else(|| other.to_string().into()),
         None if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
-            format!("the server closed the connection instead of answering with TLS; {PORT_WITHOUT_TLS}")
+            without_tls("the server closed the connection instead of answering with TLS")
         }
-        None => reason(error),
+        None => reason(error).into(),
     }
 }
 
 /// Explains the alert with which a server ended the connection.
-pub fn alert(error: &io::Error) -> Option<String> {
+pub fn alert(error: &io::Error) -> Option<Explanation> {
     use AlertDescription::*;
     let Error::AlertReceived(alert) = of_rustls(error)? else { return None };
-    Some(match alert {
-        CertificateRequired => format!("the server requires a {CLIENT_CERTIFICATE}"),
+    let text = match alert {
+        CertificateRequired => "the server requires a client certificate",
         // Go's servers also send this if there is none.
-        BadCertificate => format!("the server requires a {CLIENT_CERTIFICATE} that it accepts"),
-        UnknownCA => format!("the server does not know the CA that signed the {CLIENT_CERTIFICATE}"),
-        CertificateExpired => format!("the {CLIENT_CERTIFICATE} has expired"),
+        BadCertificate => "the server requires a client certificate that it accepts",
+        UnknownCA => "the server does not know the CA that signed the client certificate",
+        CertificateExpired => "the client certificate has expired",
         CertificateUnknown | UnsupportedCertificate | CertificateRevoked | AccessDenied => {
-            format!("the server does not accept the {CLIENT_CERTIFICATE}")
+            "the server does not accept the client certificate"
         }
-        ProtocolVersion => OTHER_TLS_VERSION.to_owned(),
         // With TLS 1.2, Go's servers send this if there is no certificate.
-        HandshakeFailure => format!(
-            "the server refuses the handshake; it may require a {CLIENT_CERTIFICATE}, or other ciphers"
-        ),
-        NoApplicationProtocol => NO_HTTP2.to_owned(),
+        HandshakeFailure => {
+            "the server refuses the handshake; it may require a client certificate, or other ciphers"
+        }
+        ProtocolVersion => {
+            return Some(Explanation::new(
+                Reason::OtherTlsFailure,
+                "the server supports neither TLS 1.2 nor TLS 1.3",
+            ));
+        }
+        NoApplicationProtocol => return Some(no_http2()),
         _ => return None,
-    })
+    };
+    Some(Explanation::new(Reason::ClientCertificateRefused, text))
+}
+
+pub fn no_http2() -> Explanation {
+    Explanation::new(
+        Reason::OtherTlsFailure,
+        "the server does not offer HTTP/2 on this port, so it is not for gRPC",
+    )
 }
 
 fn of_rustls(error: &io::Error) -> Option<&Error> {
@@ -54,7 +77,7 @@ fn of_rustls(error: &io::Error) -> Option<&Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::{ClientError, Reason};
+    use crate::error::ClientError;
 
     #[test]
     fn each_alert_keeps_its_reason() {

@@ -54,7 +54,11 @@ async fn a_refusal_in_the_response_to_a_renewal_is_reported() {
 
     let mut renewals = client.renewals();
     let error = renewals.renew(&[LeaseId(7)], None).await.expect_err("it is refused");
-    assert_eq!(error.to_string(), "etcdserver: permission denied");
+    assert!(
+        error
+            .to_string()
+            .starts_with("etcdserver: permission denied; you need write permission for all keys")
+    );
     let renewed = renewals.renew(&both, None).await.expect("the other lease is renewed");
     assert!(renewed.refused.contains(&LeaseId(7)));
 }

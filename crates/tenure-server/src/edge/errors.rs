@@ -1,11 +1,13 @@
 //! Maps all errors to etcd's exact messages and codes. Clients match on the text, so every letter is part of the API.
 
+use tenure_proto::reasons;
 use tenure_replica::effect::Failure;
 use tenure_state::auth::ROW_BYTES_MAX;
 use tenure_state::caches::PREFIXES_MAX;
 use tenure_state::command::Flaw;
 use tenure_state::refusal::Refusal;
 use tenure_state::txn::KEYS_READ_MAX;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 /// An invalid request. These errors do not depend on the state, and are found before the request costs anything.
@@ -92,6 +94,29 @@ impl From<Invalid> for Status {
 
 /// The error for a request that the state refused.
 pub(crate) fn refusal(refusal: Refusal) -> Status {
+    let reason = match refusal {
+        Refusal::CachesNotAllowed => reasons::CACHES_NOT_ALLOWED,
+        Refusal::TooManyCaches => reasons::TOO_MANY_CACHES,
+        Refusal::WriteIdOutdated => reasons::WRITE_ID_OUTDATED,
+        Refusal::LocksWait { .. } => reasons::LOCKS_WAIT,
+        Refusal::LockDelay => reasons::LOCK_DELAY,
+        _ => return code_and_message(refusal),
+    };
+    with_reason(reason, code_and_message(refusal))
+}
+
+/// Clients of `a24bf995` search the messages of these errors instead, so their words must stay.
+fn with_reason(reason: &'static str, mut status: Status) -> Status {
+    status.metadata_mut().insert(reasons::TRAILER, MetadataValue::from_static(reason));
+    status
+}
+
+/// The message must contain "runs an older version", for clients of `a24bf995`.
+pub(crate) fn needs_upgrade(message: impl Into<String>) -> Status {
+    with_reason(reasons::NEEDS_UPGRADE, Status::failed_precondition(message))
+}
+
+fn code_and_message(refusal: Refusal) -> Status {
     let (code, text) = match refusal {
         Refusal::KeyNotFound => (Code::InvalidArgument, "etcdserver: key not found"),
         Refusal::Compacted => (Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted"),
@@ -211,13 +236,10 @@ pub(crate) fn failure(failure: Failure) -> Status {
         Failure::TooManyRequests => Status::new(Code::Unknown, "etcdserver: too many requests"),
         Failure::TimedOut => Status::new(Code::Unavailable, "etcdserver: request timed out"),
         // `tenure.v1` names the member, too.
-        Failure::OldMembers { .. } => Status::new(
-            Code::FailedPrecondition,
+        Failure::OldMembers { .. } => needs_upgrade(
             "tenure: some members run an older version, or have not connected yet; upgrade all members first",
         ),
-        // The Rust client searches for "runs an older version", and then uses older calls where it can.
-        Failure::FormatsHeld => Status::new(
-            Code::FailedPrecondition,
+        Failure::FormatsHeld => needs_upgrade(
             "tenure: this call needs the new formats, but with --hold-formats the cluster acts as if it runs an older \
              version; run `tenure upgrade finish` first",
         ),
@@ -246,7 +268,10 @@ pub(crate) fn reply_too_large(bytes: usize, bytes_max: usize) -> Status {
 
 /// Other members have the same limits, so clients must not repeat the request there.
 pub(crate) fn no_memory(for_what: &str) -> Status {
-    Status::resource_exhausted(format!("tenure: not enough memory {for_what}"))
+    with_reason(
+        reasons::NOT_ENOUGH_MEMORY,
+        Status::resource_exhausted(format!("tenure: not enough memory {for_what}")),
+    )
 }
 
 /// Its code must not tell clients that nothing was done.
@@ -265,7 +290,10 @@ pub(crate) fn starting() -> Status {
 
 /// etcd's Go client gives a watch up after `no leader`, but opens it elsewhere after other errors with this code.
 pub(crate) fn left_behind() -> Status {
-    Status::new(Code::Unavailable, "tenure: the disk of this member does not keep up with the cluster")
+    with_reason(
+        reasons::LEFT_BEHIND,
+        Status::unavailable("tenure: the disk of this member does not keep up with the cluster"),
+    )
 }
 
 /// etcd returns this error without its code.
@@ -293,7 +321,7 @@ fn leader_changed() -> Status {
 
 /// Ends a stream that was opened before users had to log in. After this code, etcd's clients log in, and continue their watches.
 pub(crate) fn login_needed() -> Status {
-    Status::new(Code::Unavailable, "tenure: authentication was enabled")
+    with_reason(reasons::AUTH_WAS_ENABLED, Status::unavailable("tenure: authentication was enabled"))
 }
 
 /// Ends a stream whose user has got another password, or was deleted. After this code, etcd's clients open the stream again. After this

@@ -32,7 +32,7 @@ use tenure_state::ids::{LeaseId, MemberId};
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 use tonic::codegen::BoxStream;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::caches::Caches;
 use self::claim_budget::ClaimBudget;
@@ -203,12 +203,11 @@ fn audit_grants<'a>(
 fn failure(ctx: &Context, failure: Failure) -> Status {
     let Failure::OldMembers { member } = failure else { return errors::failure(failure) };
     let name = name_of(ctx, member);
-    // The Rust client searches for "runs an older version", and then uses etcd's API where it can.
     let text = format!(
         "tenure: all members must support this call, but member {member} ({name}) runs an older version, or this \
          member has not connected to it yet; upgrade all members first"
     );
-    Status::new(Code::FailedPrecondition, text)
+    errors::needs_upgrade(text)
 }
 
 fn name_of(ctx: &Context, member: MemberId) -> String {

@@ -300,7 +300,7 @@ async fn with_oldest(client: &Client, error: ClientError) -> ClientError {
     match refused {
         Ok(Err(ClientError::Compacted { compact_revision })) => ClientError::Server {
             code: Code::OutOfRange,
-            message: format!("{message}; the oldest available is {compact_revision}"),
+            message: format!("{message}; the oldest available is {compact_revision}").into(),
         },
         _ => error,
     }

@@ -40,7 +40,7 @@ impl Task {
             biased;
             response = request(client.with_request_timeout(UNLIMITED)) => response,
             error = self.report_until_failure(client, &activity) => {
-                Err(ClientError::Broken { endpoint, why: error.to_string(), of })
+                Err(ClientError::Broken { endpoint, why: error.to_string().into(), of })
             }
         }
     }

@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_learner_that_was_never_started_is_not_told_to_wait() {
-        let refused = || ClientError::Server { code: Code::FailedPrecondition, message: "behind".to_owned() };
+        let refused = || ClientError::Server { code: Code::FailedPrecondition, message: "behind".into() };
         let learner = |name| pb::Member { is_learner: true, ..member(3, name, &[]) };
         let new = why_not_promoted(refused(), &[member(1, "n1", &[]), learner("")], 3);
         assert!(new.to_string().contains("has not been started yet; start it"), "{new}");
@@ -325,7 +325,7 @@ mod tests {
         for (error, members) in [
             (refused(), [learner("n3")]),
             (refused(), [member(3, "", &[])]),
-            (ClientError::Server { code: Code::Unavailable, message: "behind".to_owned() }, [learner("")]),
+            (ClientError::Server { code: Code::Unavailable, message: "behind".into() }, [learner("")]),
         ] {
             assert_eq!(why_not_promoted(error, &members, 3).to_string(), "behind");
         }

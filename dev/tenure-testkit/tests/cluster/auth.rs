@@ -26,7 +26,7 @@ fn a_token_of_a_dead_leader_is_valid_on_the_others() {
         put_when_possible(&client, "a").await;
         assert_eq!(client.get(Get::key("a")).await.expect("she may read it").count, 1);
         let denied = client.get(Get::key("b")).await.expect_err("she may not read it");
-        assert_eq!(denied.to_string(), "etcdserver: permission denied");
+        assert!(denied.is_permission_denied() && denied.missing_permission().is_some(), "{denied}");
         // With several endpoints, clients look for a member that works before they send their token.
         for other in cluster.members().iter().filter(|member| **member != leader) {
             assert_eq!(cluster.log(other).matches("did not log in").count(), 0);

@@ -119,7 +119,7 @@ fn an_outage_is_reported_only_if_the_instance_is_not_listed() {
     assert!(round_state(Newcomer).after_error(&outage, false).is_some());
 
     let why = "etcdserver: permission denied".to_owned();
-    let refusal = ClientError::Server { code: Code::PermissionDenied, message: why.clone() };
+    let refusal = ClientError::Server { code: Code::PermissionDenied, message: why.clone().into() };
     let reason = Some(Reason::PermissionDenied);
     assert_eq!(round_state(Owner).after_error(&refusal, false), Some(Stage::Retrying { why, reason }));
 }

@@ -13,7 +13,7 @@ use tokio_stream::StreamExt;
 use tonic::Status;
 
 use super::{CallChannel, stream::Stream, stream_set::SharedStreams};
-use crate::{error::reason::root_cause, panics::log};
+use crate::{error::Explanation, panics::log};
 
 /// Dropping it ends the stream, so no call waits for a runtime that has shut down.
 pub(super) struct StreamTask {
@@ -80,9 +80,10 @@ impl Drop for StreamTask {
 
 /// Leaves out the message of a server, which users could take for the answer to their call.
 fn describe(status: Status) -> String {
-    status
-        .source()
-        .map_or_else(|| format!("the stream ended with the status {:?}", status.code()), root_cause)
+    status.source().map_or_else(
+        || format!("the stream ended with the status {:?}", status.code()),
+        |error| Explanation::of_root_cause(error).to_string(),
+    )
 }
 
 struct Requests {

@@ -26,7 +26,7 @@ impl Upgrades {
     fn refusal(&self, failure: Failure) -> Status {
         let Failure::OldMembers { member } = failure else { return errors::failure(failure) };
         let name = super::name_of(&self.ctx, member);
-        Status::failed_precondition(format!(
+        errors::needs_upgrade(format!(
             "tenure: cannot finish the upgrade, because member {member} ({name}) runs an older version or is \
              unreachable; upgrade, start or remove it first"
         ))

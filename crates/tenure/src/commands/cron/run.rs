@@ -16,7 +16,6 @@ use crate::{
     cli,
     commands::{CLEANUP_TIMEOUT, user_and_host, watch::Outages},
     exit::{self, Failure},
-    hint,
     print::{self, date, shown},
     problem::Problem,
 };
@@ -99,7 +98,7 @@ async fn report(name: String, mut outages: Outages, mut notices: Receiver<JobNot
                 Ok(notice @ (JobNotice::Accepted | JobNotice::Skipped { .. })) => {
                     print::note(&format!("{name}: {notice}"));
                 }
-                Ok(notice) => hint::warn(&format!("{name}: {notice}")),
+                Ok(notice) => print::warn(&format!("{name}: {notice}")),
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             },

@@ -12,7 +12,6 @@ use super::nested;
 use crate::{
     child::{Child, Leftovers, Signals},
     exit::{self, Failure},
-    hint,
     print::{self, shown},
 };
 
@@ -116,7 +115,7 @@ fn warn_of_risk(session: &Session) {
         None => "not answered".to_owned(),
     };
     let lease = session.id();
-    hint::warn(&format!(
+    print::warn(&format!(
         "the lock may be lost, because renewals are {why}; stopping the command (lease {lease})"
     ));
 }

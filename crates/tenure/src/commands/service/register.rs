@@ -24,7 +24,6 @@ use crate::{
     commands::{CLEANUP_TIMEOUT, host_name},
     duration::show,
     exit::{self, Failure},
-    hint,
     print::{self, shown},
 };
 
@@ -200,7 +199,7 @@ impl StatusReporter {
                 Status::Registering { error: Some(error) }
                     if self.warned.len() < WARNINGS_MAX && !self.warned.contains(&error) =>
                 {
-                    hint::warn(&format!("{name} is not registered now: {error}; retrying"));
+                    print::warn(&format!("{name} is not registered now: {error}; retrying"));
                     self.warned.push(error);
                 }
                 Status::Registering { .. } => {}

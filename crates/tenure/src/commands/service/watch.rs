@@ -10,7 +10,6 @@ use super::{colour, failure, note};
 use crate::{
     cli,
     duration::show,
-    hint,
     print::{self, Format, Out, shown},
     view,
 };
@@ -43,7 +42,7 @@ pub async fn watch(services: &Services, args: cli::ServiceWatch, out: &mut Out) 
             match is_stale {
                 true => {
                     let why = why_stale(services, args.name.as_deref()).await;
-                    hint::warn(&format!("the list is {age} old, because {why}"));
+                    print::warn(&format!("the list is {age} old, because {why}"));
                 }
                 false => print::note("the list is up to date again"),
             }

@@ -51,7 +51,14 @@ fn one_permission_covers_exactly_one_namespace() {
         );
         assert!(sessions.end(id).await.unwrap());
         let other = WebSessions::with_namespace(cluster.user("ann"), "shop2").unwrap();
-        assert_eq!(other.get(id).await.unwrap_err().to_string(), "etcdserver: permission denied");
+        assert!(
+            other
+                .get(id)
+                .await
+                .unwrap_err()
+                .to_string()
+                .starts_with("etcdserver: permission denied; you need read")
+        );
     });
 }
 

@@ -24,7 +24,7 @@ async fn exceptions(
     requests: Vec<Result<pb::KeepAliveRequest, Status>>,
 ) -> Vec<Vec<(i64, u64)>> {
     let observers = (fake.ctx.renewers.stream(None), Pacer::new(None));
-    let responses = responses(fake.ctx.clone(), tokio_stream::iter(requests), observers, None);
+    let responses = responses(fake.ctx.clone(), tokio_stream::iter(requests), observers);
     let of = |response: Result<pb::KeepAliveResponse, Status>| {
         response.expect("no error").exceptions.iter().map(|lease| (lease.id, lease.ttl_ms)).collect()
     };
@@ -90,7 +90,7 @@ async fn messages_are_processed_together_and_answered_in_their_order() {
     });
     let observers = (fake.ctx.renewers.stream(None), Pacer::new(None));
     let requests = (1..=UNANSWERED_MAX + 5).map(|count| ask(&vec![7; count]));
-    let mut responses = Box::pin(responses(fake.ctx.clone(), tokio_stream::iter(requests), observers, None));
+    let mut responses = Box::pin(responses(fake.ctx.clone(), tokio_stream::iter(requests), observers));
     tokio::select! {
         biased;
         response = responses.next() => panic!("nothing is answered, but there is {response:?}"),
