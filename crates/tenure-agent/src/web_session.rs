@@ -185,7 +185,7 @@ impl WebSessions {
         let entries = self.entries(id, &content, &Value::Null)?;
         let text = entries[self.keys.session(id).as_bytes()].clone();
         let granted = self.grant(content.idle, lifetime, entries).await?;
-        Ok((token, WebSession { id, content, lease: granted.id(), revision: granted.header.revision, text }))
+        Ok((token, WebSession { id, content, lease: granted.id, revision: granted.header.revision, text }))
     }
 
     /// Reads a session without extending it. Returns `None` if it has ended, or never existed.

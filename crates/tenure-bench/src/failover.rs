@@ -115,9 +115,7 @@ impl Holder {
             let sent_ns = clock::now_ns();
             let mut ids = Vec::with_capacity(count);
             for granted in client.grant_all(vec![new_lease(self.ttl); count]).await? {
-                ids.push(
-                    granted.map_err(|refusal| anyhow!("cannot grant a lease: {}", refusal.message))?.id(),
-                );
+                ids.push(granted.map_err(|refusal| anyhow!("cannot grant a lease: {}", refusal.message))?.id);
             }
             ids.sort_unstable();
             let batch =
@@ -206,7 +204,7 @@ struct Bystanders {
 impl Bystanders {
     /// `begin_ns` is at most `ttl` from now.
     async fn start(target: &Target, ttl: Duration, begin_ns: u64) -> Result<Bystanders> {
-        let lease = target.cluster_client(0)?.grant_lease(new_lease(2 * ttl)).await?.id();
+        let lease = target.cluster_client(0)?.grant_lease(new_lease(2 * ttl)).await?.id;
         let key = target.key("other", 0);
         let writer = target.cluster_client(1)?;
         let put = async move |_| Ok(writer.put(Put::new(key.clone(), "x")).await.map(drop)?);

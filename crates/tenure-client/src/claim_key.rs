@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::{
     kv::{Compare, Delete, Txn},
-    lease::LeaseId,
+    lease_id::LeaseId,
 };
 
 /// The key with which a lease holds a lock or waits for it: the name of the lock, a slash, and the lease ID in hex.

@@ -7,7 +7,7 @@ use crate::{
     channel::resumable_stream::Position as _,
     clock::{Deadline, Moment},
     error::{ClientError, Outcome},
-    lease::answered,
+    leases::etcd::answered,
     renew::keep_alive::renew_after,
     watch::{Position, Watch},
 };

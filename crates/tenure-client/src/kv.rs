@@ -17,7 +17,7 @@ use crate::{
     channel::{CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules},
     clock::Deadline,
     error::{ClientError, Reason},
-    lease::LeaseId,
+    lease_id::LeaseId,
 };
 
 /// A range of keys, in etcd's encoding: an empty end means a single key, and an end of one zero byte means "all following keys".

@@ -1,5 +1,5 @@
-//! Requests of `tenure.v1`: leases with TTLs in milliseconds, holders, resources, parents and batches. They need Tenure: with etcd, they fail
-//! with [`ClientError::Unsupported`].
+//! Grants, renews, revokes and lists leases. The requests in this file use `tenure.v1`, with TTLs in milliseconds, holders, resources,
+//! parents and batches. With etcd, they fail with [`ClientError::Unsupported`].
 //!
 //! The messages are those of the wire, and their fields are documented there.
 //!
@@ -18,6 +18,8 @@
 //! ```
 
 pub(crate) mod abandoned;
+pub(crate) mod etcd;
+pub(crate) mod fallback;
 mod orphans;
 
 use std::{
@@ -39,7 +41,7 @@ use crate::{
     },
     clock::{Deadline, Moment},
     error::{ClientError, Explanation, Reason, TO_RENEW},
-    lease::LeaseId,
+    lease_id::LeaseId,
     pending_children::Child,
 };
 
@@ -57,24 +59,32 @@ const ABANDONED: &str = "the client gave up the grant";
 
 /// A lease that was just granted or renewed.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Granted {
-    /// The lease as the server described it.
-    pub lease: Lease,
+pub struct Grant {
+    /// The ID, with which you attach keys to the lease, renew it and revoke it.
+    pub id: LeaseId,
+    /// The time that the server gave the lease. It may be longer than requested.
+    pub ttl: Duration,
     /// The holder can rely on the lease until this deadline without a renewal.
     pub deadline: Deadline,
     /// The header of the server's response, with the cluster ID and the revision.
     pub header: ResponseHeader,
+    /// The lease as the server described it. With etcd's API, it has only the ID and the times.
+    pub lease: Lease,
+    /// Whether it came from etcd's API, through which it must then be renewed.
+    pub uses_etcd_api: bool,
 }
 
-impl Granted {
-    fn new(lease: Lease, sent_at: Moment, header: Option<ResponseHeader>) -> Granted {
-        let deadline = Deadline::new(sent_at, Duration::from_millis(lease.remaining_ms));
-        Granted { lease, deadline, header: header.unwrap_or_default() }
+impl Grant {
+    fn new(lease: Lease, sent_at: Moment, header: Option<ResponseHeader>) -> Grant {
+        let ttl = Duration::from_millis(lease.remaining_ms);
+        let deadline = Deadline::new(sent_at, ttl);
+        let header = header.unwrap_or_default();
+        Grant { id: LeaseId(lease.id), ttl, deadline, header, lease, uses_etcd_api: false }
     }
 
-    /// The ID of the lease.
-    pub fn id(&self) -> LeaseId {
-        LeaseId(self.lease.id)
+    fn in_seconds(id: LeaseId, ttl: Duration, sent_at: Moment, header: Option<ResponseHeader>) -> Grant {
+        let lease = Lease { id: id.0, ttl_ms: ttl_ms(ttl), remaining_ms: ttl_ms(ttl), ..Lease::default() };
+        Grant { uses_etcd_api: true, ..Grant::new(lease, sent_at, header) }
     }
 
     /// The client with the secret of this lease, or without one.
@@ -124,7 +134,7 @@ impl Client {
     ///
     /// A grant with `keys` or a `resource` is applied at most once, like a [put](Client::put). Without write IDs, a grant with `keys` is not
     /// repeated: a member that hangs could apply the first attempt after the lease has ended.
-    pub async fn grant_lease(&self, lease: NewLease) -> Result<Granted, ClientError> {
+    pub async fn grant_lease(&self, lease: NewLease) -> Result<Grant, ClientError> {
         let result = self.grant_all(vec![lease]).await?.pop();
         result.expect("there is one result per lease").map_err(ClientError::of_refusal)
     }
@@ -137,7 +147,7 @@ impl Client {
     pub async fn grant_all(
         &self,
         mut leases: Vec<NewLease>,
-    ) -> Result<Vec<Result<Granted, Refusal>>, ClientError> {
+    ) -> Result<Vec<Result<Grant, Refusal>>, ClientError> {
         let mut ids = Vec::new();
         let mut longest = Duration::ZERO;
         let mut children = Vec::new();
@@ -188,7 +198,7 @@ impl Client {
         &self,
         mut leases: Vec<NewLease>,
         attempt_count: &AtomicUsize,
-    ) -> Result<Vec<Result<Granted, Refusal>>, ClientError> {
+    ) -> Result<Vec<Result<Grant, Refusal>>, ClientError> {
         // A retry must have the same secret.
         let secret = self.lease_secret.as_deref().map_or_else(random_secret, str::to_owned);
         for lease in leases.iter_mut().filter(|lease| needs_secret(lease) && lease.secret.is_empty()) {
@@ -215,7 +225,7 @@ impl Client {
             .await?;
         let pb::GrantResponse { header, results } = response;
         let results = results.into_iter().filter_map(|result| match result.result? {
-            pb::result::Result::Lease(lease) => Some(Ok(Granted::new(lease, sent_at, header))),
+            pb::result::Result::Lease(lease) => Some(Ok(Grant::new(lease, sent_at, header))),
             pb::result::Result::Refusal(refusal) => Some(Err(refusal)),
         });
         let results: Vec<_> = results.collect();
@@ -227,7 +237,7 @@ impl Client {
 
     /// Renews up to [`LEASES_PER_REQUEST_MAX`] leases of which only the IDs are known, and returns what they are. Those that do not
     /// exist are missing. If the user may not renew one, it renews the others and fails.
-    pub async fn renew_leases(&self, ids: &[LeaseId]) -> Result<Vec<Granted>, ClientError> {
+    pub async fn renew_leases(&self, ids: &[LeaseId]) -> Result<Vec<Grant>, ClientError> {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
@@ -253,13 +263,14 @@ impl Client {
         let ListResponse { header, leases, .. } = listed;
         let exceptions: HashSet<i64> = answer.exceptions.iter().map(|lease| lease.id).collect();
         let granted = |lease| {
-            let mut granted = Granted::new(lease, sent_at, header);
+            let mut granted = Grant::new(lease, sent_at, header);
             if granted.lease.holder_only {
                 granted.lease.secret = self.secret();
             }
             if !exceptions.contains(&granted.lease.id) {
                 // After the renewal, not when it was listed.
                 granted.lease.remaining_ms = granted.lease.ttl_ms;
+                granted.ttl = Duration::from_millis(granted.lease.ttl_ms);
             }
             granted
         };

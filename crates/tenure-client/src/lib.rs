@@ -11,16 +11,15 @@
 //! | list leases, or follow their changes | [`Client::lease_pages`], [`Client::follow_leases`], [`Client::watch_leases`] | no |
 //! | find out which clients have died, or why a key is gone | [`Client::list_events`], [`Client::last_change`] | no |
 //!
-//! A session grants, renews and revokes its own lease. These methods grant leases for other uses. None of them renews the lease.
+//! A session grants, renews and revokes its own lease. These methods grant leases for other uses. To renew the resulting [`Grant`], pass it
+//! to [`Client::hold`], or many of them to a [`Client::lease_group`].
 //!
-//! | to grant | use | then renew with | with etcd |
-//! |---|---|---|---|
-//! | a lease with a TTL in seconds | [`Client::grant`] | [`Client::keep_alive`] | yes |
-//! | the same with an ID that you choose | [`Client::grant_as`] | [`Client::keep_alive`] | yes |
-//! | a lease with milliseconds, a holder, a parent or keys | [`Client::grant_lease`] | [`Client::hold`] | no |
-//! | many such leases at once | [`Client::grant_all`] | [`Client::lease_group`] | no |
-//! | the best lease that the server has | [`Client::grant_any`] | [`Client::hold_any`] | only the TTL |
-//! | a lease that only lets keys expire | [`Client::grant_anywhere`] | | only the TTL |
+//! | to grant | use | with etcd |
+//! |---|---|---|
+//! | a lease with a TTL in seconds | [`Client::grant`] | yes |
+//! | a lease with milliseconds, a holder, a parent or keys | [`Client::grant_lease`] | no |
+//! | many such leases at once | [`Client::grant_all`] | no |
+//! | a lease that only lets keys expire | [`Client::grant_anywhere`] | only the TTL |
 //!
 //! The crate `tenure-agent` adds services, configuration, scheduled jobs and web sessions.
 //!
@@ -56,11 +55,9 @@ mod clock;
 mod cluster;
 pub mod error;
 pub mod events;
-mod fallback;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod kv;
-pub mod lease;
 mod lease_id;
 mod lease_table;
 mod lease_watch;
@@ -81,11 +78,11 @@ pub use claim_key::claim_key;
 pub use clock::Deadline;
 pub use cluster::Snapshot;
 pub use error::{ClientError, Outcome, Reason};
-pub use fallback::AnyGrant;
 pub use kv::{Compare, Delete, Get, KeyRange, Put, Txn};
-pub use lease::{Grant, LeaseId, whole_seconds};
+pub use lease_id::LeaseId;
 pub use lease_table::{LeaseFollower, LeasePages, LeaseUpdate};
 pub use lease_watch::{LeaseChanges, LeaseWatcher};
+pub use leases::{Grant, etcd::whole_seconds};
 pub use lock::{
     Lock, LockError, LockRequest,
     break_lock::BrokenLock,

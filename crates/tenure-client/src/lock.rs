@@ -34,7 +34,7 @@ use crate::{
     claim_key::claim_key,
     error::{ClientError, Reason},
     kv::{Compare, Get, Put, Txn, records},
-    lease::LeaseId,
+    lease_id::LeaseId,
     leases::ListRequest,
     renew::loss::Loss,
 };

@@ -7,8 +7,8 @@ use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
 use serde_json::{Value, json};
 use tenure_client::{
-    AnyGrant, Cache, Client, ClientError, Get, Lock, LockError, LockRequest, Login, Loss, Notice, Options,
-    Pem, Put, Reason, Session, Tls, Txn, Watch, Watcher,
+    Cache, Client, ClientError, Get, Grant, Lock, LockError, LockRequest, Login, Loss, Notice, Options, Pem,
+    Put, Reason, Session, Tls, Txn, Watch, Watcher,
     leases::{Cause, KeyValue, ListRequest, NewLease},
 };
 use tokio::{
@@ -116,7 +116,7 @@ struct Driver {
     client: Client,
     session: Option<Session>,
     locks: Locks,
-    leases: HashMap<i64, AnyGrant>,
+    leases: HashMap<i64, Grant>,
     cache: Option<Cache>,
     leaders: Leaders,
     recipes: Recipes,
@@ -288,7 +288,7 @@ impl Driver {
                 "RESOURCE_HELD" => Failure("timeout", refusal.message),
                 _ => ClientError::of_refusal(refusal).into(),
             })?;
-            let id = granted.id().0;
+            let id = granted.id.0;
             let report = move || print("lease_lost", json!({"id": id}));
             if granted.lease.claims.is_empty() {
                 let kept = group.keep(&granted);

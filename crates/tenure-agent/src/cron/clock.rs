@@ -111,7 +111,7 @@ impl Comparison {
                 let cluster_ms = granted.lease.granted_at_unix_ms;
                 // The lease was granted at some time during the request. A slow answer must not look like a wrong clock.
                 let ahead_ms = cluster_ms.max(sent_ms).min(local_ms()) - cluster_ms;
-                client.revoke_all(&[granted.id()], "a job has read the clock").await?;
+                client.revoke_all(&[granted.id], "a job has read the clock").await?;
                 Some(if agree(ahead_ms) { 0 } else { ahead_ms })
             }
             Err(error) if error.needs_upgrade() => None,

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_client::{
-    AnyGrant, Client, ClientError, Deadline, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
+    Client, ClientError, Deadline, Grant, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
     leases::{Cause, Lease as Row, ListRequest, NewLease, State},
 };
 
@@ -117,24 +117,26 @@ impl Lease {
         // A copied state directory has the leases of another node. Renewing them would keep its instances healthy after its death.
         let is_foreign = |lease: &Row| !lease.holder.is_empty() && lease.holder != name.to_string();
         match renewed {
-            Some(grant) if grant.details().is_some_and(|granted| is_foreign(&granted.lease)) => {
+            Some(grant) if is_foreign(&grant.lease) => {
                 Ok(Err(End::Lost("its lease belongs to another instance".to_owned())))
             }
             Some(grant) => {
-                let terms = grant.details().map(|granted| (granted.lease.ttl_ms, granted.lease.grace_ms));
+                let terms = (!grant.uses_etcd_api).then_some((grant.lease.ttl_ms, grant.lease.grace_ms));
                 Ok(Ok(Lease::keep(client, group, &grant, terms != Some((ms(ttl), ms(grace))))))
             }
             None => Ok(Err(End::of_lease(client, id).await?.unwrap_or_else(End::expired))),
         }
     }
 
-    fn keep(client: &Client, group: &LeaseGroup, grant: &AnyGrant, has_other_terms: bool) -> Lease {
-        match grant.details() {
-            Some(granted) => Lease::Grouped { lease: group.keep(granted), is_lost: false, has_other_terms },
-            None => {
-                Lease::Single { lease: Box::new(client.hold_any(grant)), until: grant.deadline(), end: None }
-            }
+    fn keep(client: &Client, group: &LeaseGroup, grant: &Grant, has_other_terms: bool) -> Lease {
+        if grant.uses_etcd_api {
+            return Lease::Single {
+                lease: Box::new(client.hold(grant, None)),
+                until: grant.deadline,
+                end: None,
+            };
         }
+        Lease::Grouped { lease: group.keep(grant), is_lost: false, has_other_terms }
     }
 
     /// Lets the gate hold back its renewals. etcd's leases need none, because they are never late.

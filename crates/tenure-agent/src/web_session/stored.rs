@@ -6,8 +6,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tenure_client::{
-    ClientError, Compare, Delete, Get, LeaseId, Put, Txn,
-    leases::{Granted, KeyValue as NewKey, Lease, ListRequest, NewLease},
+    ClientError, Compare, Delete, Get, Grant, LeaseId, Put, Txn,
+    leases::{KeyValue as NewKey, Lease, ListRequest, NewLease},
     limits::TTL_MS_MIN,
     mvccpb::KeyValue,
 };
@@ -45,7 +45,7 @@ impl WebSessions {
         idle: Duration,
         lifetime: Option<Duration>,
         keys: BTreeMap<Bytes, Bytes>,
-    ) -> Result<Granted, WebSessionError> {
+    ) -> Result<Grant, WebSessionError> {
         if let Some(lifetime) = lifetime.filter(|lifetime| *lifetime < IDLE_MIN) {
             let text = format!("the lifetime of a session must be at least {IDLE_MIN:?}, not {lifetime:?}");
             return Err(WebSessionError::Invalid(text));
@@ -53,7 +53,7 @@ impl WebSessions {
         let keys = keys.into_iter().map(|(key, value)| NewKey { key, value }).collect();
         let granted =
             self.client.grant_lease(NewLease { keys, ..new_lease(idle, lifetime.map_or(0, in_ms)) }).await?;
-        self.touches.record_deadline(granted.id(), granted.deadline);
+        self.touches.record_deadline(granted.id, granted.deadline);
         Ok(granted)
     }
 
@@ -104,7 +104,7 @@ impl WebSessions {
             && let Some(old) = self.lease(session.lease).await?
         {
             let lifetime_ms = self.lifetime_left_ms(&old).await?;
-            return Ok(self.client.grant_lease(new_lease(idle, lifetime_ms)).await?.id());
+            return Ok(self.client.grant_lease(new_lease(idle, lifetime_ms)).await?.id);
         }
         Ok(session.lease)
     }

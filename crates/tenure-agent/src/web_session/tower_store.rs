@@ -107,7 +107,7 @@ impl TowerStore {
         let notes = notes.to_value();
         // Invalid data must not leave a lease behind.
         self.sessions.entries(session_id(&record.id), &content, &notes)?;
-        let lease = self.sessions.grant(idle, self.lifetime, BTreeMap::new()).await?.id();
+        let lease = self.sessions.grant(idle, self.lifetime, BTreeMap::new()).await?.id;
         while !self.insert_as(session_id(&record.id), &content, &notes, lease).await? {
             record.id = Id::default();
         }

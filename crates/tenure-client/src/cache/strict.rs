@@ -23,7 +23,7 @@ use crate::{
     },
     clock::{Deadline, Moment},
     error::ClientError,
-    leases::{Granted, NewLease, Renewals, State, ttl_ms},
+    leases::{Grant, NewLease, Renewals, State, ttl_ms},
     panics::log,
     renew::{RENEWALS_PER_TTL, keep_alive::renew_after},
 };
@@ -95,7 +95,7 @@ pub(super) enum LeaseState {
 
 #[derive(Clone)]
 pub(super) struct StrictLease {
-    granted: Arc<Granted>,
+    granted: Arc<Grant>,
     /// When the grant was answered. An earlier copy may be of data that a restore has replaced.
     since: Moment,
     /// The last grant or renewal gives this deadline to a copy that has reached this revision.
@@ -147,7 +147,7 @@ impl Copy {
 
 impl Mirror {
     /// Grants a lease. It counts for copies that are loaded from now on.
-    pub(super) async fn grant(&self, strict: &Strict) -> Result<Arc<Granted>, ClientError> {
+    pub(super) async fn grant(&self, strict: &Strict) -> Result<Arc<Grant>, ClientError> {
         let ttl_ms = ttl_ms(strict.ttl);
         let holder = strict.holder.clone();
         let cache_prefix = self.prefix.clone();
@@ -174,7 +174,7 @@ impl Mirror {
     }
 
     /// Renews the lease and confirms changes, until the cache is closed. While there is no lease, it tries to get one.
-    pub(super) async fn hold(self: Arc<Self>, strict: Strict, mut lease: Option<Arc<Granted>>) {
+    pub(super) async fn hold(self: Arc<Self>, strict: Strict, mut lease: Option<Arc<Grant>>) {
         loop {
             tokio::select! {
                 biased;
@@ -186,7 +186,7 @@ impl Mirror {
         }
     }
 
-    async fn until_next_grant(&self, lease: Option<Arc<Granted>>) {
+    async fn until_next_grant(&self, lease: Option<Arc<Grant>>) {
         let Some(granted) = lease else { return time::sleep(GRANT_PAUSE).await };
         tokio::select! {
             () = self.renew(&granted) => {}
@@ -194,7 +194,7 @@ impl Mirror {
         }
     }
 
-    async fn grant_again(&self, strict: &Strict) -> Option<Arc<Granted>> {
+    async fn grant_again(&self, strict: &Strict) -> Option<Arc<Grant>> {
         let granted = self.grant(strict).await;
         match &granted {
             Ok(_) => self.is_outdated.notify_one(),
@@ -204,7 +204,7 @@ impl Mirror {
     }
 
     /// Returns when the lease has ended.
-    async fn renew(&self, granted: &Granted) {
+    async fn renew(&self, granted: &Grant) {
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
         let mut renewals =
             Renewals::new(&granted.holder(&self.client), ttl / RENEWALS_PER_TTL).in_background(ttl);
@@ -214,7 +214,7 @@ impl Mirror {
                 deadline.remaining().saturating_sub(ttl - renew_after(ttl)).max(RETRY_PAUSE.min(ttl / 10)),
             )
             .await;
-            let renewed = match renewals.renew(&[granted.id()], None).await {
+            let renewed = match renewals.renew(&[granted.id], None).await {
                 Ok(renewed) => renewed,
                 Err(ClientError::OtherCluster { .. }) if renewals.is_cluster_replaced() => return,
                 Err(_) => continue,
@@ -238,7 +238,7 @@ impl Mirror {
     }
 
     /// Tells the cluster the revision of the copy, after each change and each renewal. Never returns.
-    async fn confirm(&self, granted: &Granted) {
+    async fn confirm(&self, granted: &Grant) {
         let timeout = Duration::from_millis(granted.lease.ttl_ms) / RENEWALS_PER_TTL;
         let mut stream = RenewalStream::new(&self.client, ClusterCheck::of(&granted.header));
         loop {
@@ -265,7 +265,7 @@ impl Mirror {
     ) -> Option<impl Future<Output = Result<(), ClientError>> + use<>> {
         let LeaseState::Leased(StrictLease { granted, .. }) = lease_state else { return None };
         let holder = granted.holder(&self.client);
-        Some(async move { holder.release_all(&[granted.id()], "").await.map(drop) })
+        Some(async move { holder.release_all(&[granted.id], "").await.map(drop) })
     }
 
     /// Sets the lease, and returns the previous one. If the cache is closed, it changes nothing and returns the argument.
@@ -298,14 +298,21 @@ impl Renewal for ConfirmRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leases::Lease;
+    use crate::{lease_id::LeaseId, leases::Lease};
 
     /// A copy at revision 5 of cluster 1, which was loaded right after its grant.
     fn leased() -> Copy {
         let since = Moment::now();
         let deadline = Deadline::new(since, Duration::from_secs(3600));
         let header = ResponseHeader { cluster_id: 1, ..ResponseHeader::default() };
-        let granted = Arc::new(Granted { lease: Lease::default(), deadline, header });
+        let granted = Arc::new(Grant {
+            id: LeaseId(0),
+            ttl: TTL,
+            deadline,
+            header,
+            lease: Lease::default(),
+            uses_etcd_api: false,
+        });
         let lease = StrictLease { granted, since, offer: (deadline, 5), until: Deadline::PASSED };
         let lease_state = LeaseState::Leased(lease);
         Copy { cluster_id: 1, revision: 5, loaded_at: since, lease_state, ..Copy::empty(false) }

@@ -9,7 +9,7 @@ use crate::{
     channel::{Client, Rules},
     clock::Moment,
     error::ClientError,
-    lease::LeaseId,
+    lease_id::LeaseId,
     panics::log,
 };
 

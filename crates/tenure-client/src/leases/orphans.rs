@@ -6,7 +6,7 @@ use std::{collections::HashSet, mem};
 use tokio::time;
 
 use super::{LEASES_PER_REQUEST_MAX, ListRequest, wire_ids};
-use crate::{channel::Client, error::ClientError, lease::LeaseId, panics::log, pending_children::Child};
+use crate::{channel::Client, error::ClientError, lease_id::LeaseId, panics::log, pending_children::Child};
 
 const SWEEP_INTERVAL: time::Duration = time::Duration::from_secs(2);
 

@@ -10,7 +10,7 @@ use crate::{
     claim_key::{claim_key, deletion},
     error::ClientError,
     kv::{Get, Put},
-    lease::LeaseId,
+    lease_id::LeaseId,
     leases::{NewLease, leases},
 };
 

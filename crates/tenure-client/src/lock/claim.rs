@@ -25,7 +25,7 @@ use crate::{
     claim_key::{claim_key, deletion},
     error::{ClientError, Reason},
     kv::{Compare, Delete, Get, KeyRange, Put, Txn, records},
-    lease::LeaseId,
+    lease_id::LeaseId,
     panics::log,
     renew::loss::Loss,
     watch::{Notice, Watch},

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 
 use super::{LockError, claim::Claim, failed, queue::Mode, session::Session};
-use crate::{clock::Deadline, error::ClientError, kv::Txn, lease::LeaseId, renew::loss::Loss};
+use crate::{clock::Deadline, error::ClientError, kv::Txn, lease_id::LeaseId, renew::loss::Loss};
 
 /// A lock that a session holds. Dropping this value releases it.
 ///

@@ -18,7 +18,7 @@ use crate::{
     claim_key::{claim_key, deletion},
     error::ClientError,
     kv::Get,
-    lease::LeaseId,
+    lease_id::LeaseId,
     used_tokens::UsedTokens,
     watch::{Filter, Notice, Watch},
 };

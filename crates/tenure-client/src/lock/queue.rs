@@ -26,7 +26,7 @@ use crate::{
     claim_key::claim_key,
     error::ClientError,
     kv::{Get, KeyRange, Txn},
-    lease::LeaseId,
+    lease_id::LeaseId,
 };
 
 /// Values of claims that matter to other waiters.

@@ -11,7 +11,7 @@ use tokio::time;
 use super::{local_queue::QueueGuard, session::Session};
 use crate::{
     error::ClientError,
-    lease::LeaseId,
+    lease_id::LeaseId,
     leases::{NewLease, abandoned::ReleaseOnDrop},
 };
 
@@ -60,7 +60,7 @@ impl QueueSlot {
 
     async fn on_child(session: &Session, child: NewLease) -> Result<QueueSlot, ClientError> {
         let client = session.client().clone();
-        let id = client.grant_lease(child).await?.id();
+        let id = client.grant_lease(child).await?.id;
         let release = ReleaseOnDrop { client, ids: vec![id], reason: String::new(), lifespan: Duration::MAX };
         Ok(QueueSlot::Child { id, _release: Box::new(release) })
     }

@@ -27,9 +27,8 @@ use crate::{
     channel::Client,
     clock::Deadline,
     error::ClientError,
-    fallback::AnyGrant,
-    lease::LeaseId,
-    leases::{NewLease, ttl_ms},
+    lease_id::LeaseId,
+    leases::{Grant, NewLease, ttl_ms},
     panics::log,
     renew::{
         keep_alive::{Check, Hold, KeepAlive, RISK_PARTS},
@@ -49,7 +48,7 @@ pub struct Session(Arc<Inner>);
 struct Inner {
     owner: Arc<Owner>,
     alive: KeepAlive,
-    grant: AnyGrant,
+    grant: Grant,
     is_detached: AtomicBool,
     phase: watch::Sender<Phase>,
     /// Each piece of work under one of the session's locks has a receiver, so `close` can wait until there is none.
@@ -203,8 +202,8 @@ impl SessionOptions {
         Ok(self.hold(grant))
     }
 
-    fn hold(self, grant: AnyGrant) -> Session {
-        let alive = self.client.hold_any_while(&grant, self.limits, self.check);
+    fn hold(self, grant: Grant) -> Session {
+        let alive = self.client.hold_while(&grant, self.limits, self.check);
         let (entry_queues, use_queues, key_queues, used_tokens) = Default::default();
         let owner = Arc::new(Owner {
             client: self.client,
@@ -237,11 +236,7 @@ impl Session {
 
     /// The secret of a [holder-only](SessionOptions::holder_only) session.
     pub fn secret(&self) -> Option<&str> {
-        self.0
-            .grant
-            .details()
-            .map(|granted| granted.lease.secret.as_str())
-            .filter(|secret| !secret.is_empty())
+        Some(self.0.grant.lease.secret.as_str()).filter(|secret| !secret.is_empty())
     }
 
     /// The current state, according to the last renewal and this machine's clock. This does not contact the cluster.
@@ -436,7 +431,10 @@ impl Session {
 
     /// The request for a child that ends with this session. `None` with etcd.
     pub(crate) fn child(&self) -> Option<NewLease> {
-        let own = &self.0.grant.details()?.lease;
+        if self.0.grant.uses_etcd_api {
+            return None;
+        }
+        let own = &self.0.grant.lease;
         let holder = own.holder.clone();
         let reserved = !own.reserved_for.is_empty();
         Some(NewLease { parent: own.id, holder, reserved, ..NewLease::default() })

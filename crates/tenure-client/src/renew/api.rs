@@ -13,8 +13,12 @@ use crate::{
     },
     clock::Moment,
     error::ClientError,
-    lease::{EtcdRenewal, LeaseId, Renewed, answered},
-    leases::{State, check_permitted, ttl_ms},
+    lease_id::LeaseId,
+    leases::{
+        State, check_permitted,
+        etcd::{EtcdRenewal, Renewed, answered},
+        ttl_ms,
+    },
 };
 
 /// What the holder needs to renew its lease.

@@ -8,7 +8,7 @@ use tokio::time;
 use crate::{
     channel::Client,
     claim_key::claim_key,
-    leases::Granted,
+    leases::Grant,
     watch::{Filter, Notice, Watch},
 };
 
@@ -24,9 +24,9 @@ pub(super) fn none() -> ClaimWatch {
 }
 
 /// A grant creates at most one claim. Those of a session are watched by its locks.
-pub(super) fn of(client: &Client, granted: &Granted) -> ClaimWatch {
+pub(super) fn of(client: &Client, granted: &Grant) -> ClaimWatch {
     let [claim] = &granted.lease.claims[..] else { return none() };
-    let key = claim_key(&claim.resource, granted.id());
+    let key = claim_key(&claim.resource, granted.id);
     let watch = Watch::key(key).start_revision(granted.header.revision + 1).without(Filter::Noput);
     let client = client.clone();
     Box::pin(async move {

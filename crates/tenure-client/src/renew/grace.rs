@@ -13,8 +13,8 @@ use super::{
 use crate::{
     claim_key::{claim_key, deletion},
     error::ClientError,
-    lease::{LeaseId, Renewed},
-    leases::{Lease, ListRequest},
+    lease_id::LeaseId,
+    leases::{Lease, ListRequest, etcd::Renewed},
 };
 
 /// An outage can begin a third of the TTL after the last renewal. So the lease survives one of half its TTL plus its grace period, if an

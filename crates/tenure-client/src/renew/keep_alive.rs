@@ -33,8 +33,8 @@ use crate::{
     channel::{Client, renewal_stream::server_delay_max},
     clock::{Deadline, Moment},
     error::ClientError,
-    lease::{Grant, LeaseId, Renewed},
-    leases::Granted,
+    lease_id::LeaseId,
+    leases::{Grant, etcd::Renewed},
     panics::{contain, log},
 };
 
@@ -98,7 +98,7 @@ type Refusal = Arc<Mutex<Option<String>>>;
 /// ```compile_fail
 /// #![deny(unused_must_use)]
 /// # fn demo(client: tenure_client::Client, grant: tenure_client::Grant) {
-/// client.keep_alive(&grant); // Renews nothing, so the compiler warns.
+/// client.hold(&grant, None); // Renews nothing, so the compiler warns.
 /// # }
 /// ```
 #[must_use = "dropping it stops the renewals"]
@@ -118,55 +118,31 @@ impl UnwindSafe for KeepAlive {}
 impl RefUnwindSafe for KeepAlive {}
 
 impl Client {
-    /// Renews a lease in the background that was just granted or renewed.
-    pub fn keep_alive(&self, grant: &Grant) -> KeepAlive {
-        self.keep_alive_while(grant, None)
-    }
-
-    pub(crate) fn keep_alive_while(&self, grant: &Grant, check: Option<Check>) -> KeepAlive {
-        let Grant { id, ttl, deadline, header } = *grant;
-        let params = RenewalParams {
-            client: self.clone(),
-            id,
-            ttl,
-            header,
-            uses_tenure_api: false,
-            adapt: None,
-            needs_claim: false,
-        };
-        Renewer::start(Api::new(&params), params, ttl, deadline, check, claim_watch::none())
-    }
-
-    /// Like [`Client::keep_alive`], through `tenure.v1`, where TTLs are milliseconds. A child without a TTL is only checked every 2 s:
-    /// renew its parent. A lease on a resource is lost as soon as its claim is deleted.
+    /// Renews a lease in the background that was just granted or renewed. A child without a TTL is only checked every 2 s: renew its
+    /// parent. A lease on a resource is lost as soon as its claim is deleted.
     ///
     /// With `adapt`, the TTL follows the delays of the renewals within these limits. It is short while they are fast, so that the lease
     /// expires soon after a crash, and longer while they are slow, so that it is not lost. The minimum is
-    /// [`TTL_MIN`](crate::limits::TTL_MIN). No one else may change the TTL meanwhile.
-    pub fn hold(&self, granted: &Granted, adapt: Option<RangeInclusive<Duration>>) -> KeepAlive {
+    /// [`TTL_MIN`](crate::limits::TTL_MIN). No one else may change the TTL meanwhile. With etcd's API, the TTL is fixed.
+    pub fn hold(&self, granted: &Grant, adapt: Option<RangeInclusive<Duration>>) -> KeepAlive {
         self.hold_while(granted, adapt, None)
     }
 
     pub(crate) fn hold_while(
         &self,
-        granted: &Granted,
+        granted: &Grant,
         adapt: Option<RangeInclusive<Duration>>,
         check: Option<Check>,
     ) -> KeepAlive {
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
-        let client = granted.holder(self);
-        let id = granted.id();
-        let header = granted.header;
+        let Grant { id, header, uses_etcd_api, .. } = *granted;
+        let uses_tenure_api = !uses_etcd_api;
+        let client = if uses_etcd_api { self.clone() } else { granted.holder(self) };
+        let adapt = adapt.filter(|_| uses_tenure_api);
         let params =
-            RenewalParams { client, id, ttl, header, uses_tenure_api: true, adapt, needs_claim: true };
-        Renewer::start(
-            Api::new(&params),
-            params,
-            ttl,
-            granted.deadline,
-            check,
-            claim_watch::of(self, granted),
-        )
+            RenewalParams { client, id, ttl, header, uses_tenure_api, adapt, needs_claim: uses_tenure_api };
+        let claim = if uses_etcd_api { claim_watch::none() } else { claim_watch::of(self, granted) };
+        Renewer::start(Api::new(&params), params, ttl, granted.deadline, check, claim)
     }
 }
 

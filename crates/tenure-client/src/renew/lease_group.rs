@@ -15,8 +15,8 @@ use crate::{
     channel::Client,
     clock::Moment,
     error::ClientError,
-    lease::LeaseId,
-    leases::{Granted, LEASES_PER_REQUEST_MAX, Renewals, State},
+    lease_id::LeaseId,
+    leases::{Grant, LEASES_PER_REQUEST_MAX, Renewals, State},
     panics::{contain, log},
 };
 
@@ -73,8 +73,8 @@ impl LeaseGroup {
 
     /// Renews a lease that was just granted. Holder-only leases share messages if they have the same secret; see
     /// [`Client::with_lease_secret`]. Children without a TTL are checked together every 2 s.
-    pub fn keep(&self, granted: &Granted) -> GroupLease {
-        let id = granted.id();
+    pub fn keep(&self, granted: &Grant) -> GroupLease {
+        let id = granted.id;
         let ttl = Duration::from_millis(granted.lease.ttl_ms);
         let kept = Arc::new(Semaphore::new(0));
         let mut batches = self.lock();

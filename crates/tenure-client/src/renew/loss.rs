@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::lease::LeaseId;
+use crate::lease_id::LeaseId;
 
 /// Why a lease was lost.
 #[derive(Debug, Clone, PartialEq, Eq)]

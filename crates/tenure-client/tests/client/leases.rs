@@ -71,7 +71,7 @@ async fn a_lease_of_less_than_a_second_is_held_and_its_loss_runs_the_callback() 
     assert!(member.script().table.renewals.iter().all(|renewal| renewal.ttl_ms == 0), "the TTL is the same");
 
     member.script().table.exceptions = vec![Lease { id: granted.lease.id, ..Lease::default() }];
-    assert_eq!(within(told).await, Ok(Loss::Gone { id: granted.id() }));
+    assert_eq!(within(told).await, Ok(Loss::Gone { id: granted.id }));
     assert!(!alive.is_held());
 }
 
@@ -80,7 +80,7 @@ async fn a_lease_whose_claim_was_deleted_is_lost() {
     let member = with(Table::default());
     let client = client(&[&member]);
     let granted = client.grant_lease(lasting(3000)).await.expect("granted");
-    let id = granted.id();
+    let id = granted.id;
     let exception = |state: State| {
         vec![Lease { id: id.0, state: state.into(), ttl_ms: 3000, remaining_ms: 3000, ..Lease::default() }]
     };

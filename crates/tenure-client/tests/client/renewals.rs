@@ -26,7 +26,7 @@ async fn a_lease_counts_as_lost_before_its_ttl_ends_if_renewals_get_no_response(
     let grant = client(&[&member]).grant(TTL).await.expect("granted");
     let granted = Instant::now();
     assert_eq!(grant.id, LeaseId(7));
-    let alive = client(&[&member]).keep_alive(&grant);
+    let alive = client(&[&member]).hold(&grant, None);
     assert!(alive.is_held());
     let lost = async { (within(alive.lost()).await, asked.elapsed()) };
     let is_held_after_ttl = async {
@@ -46,7 +46,7 @@ async fn a_lease_is_kept_beyond_its_ttl_until_the_server_says_that_it_is_gone() 
     let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&member]);
     let grant = client.grant(TTL).await.expect("granted");
-    let alive = client.keep_alive(&grant);
+    let alive = client.hold(&grant, None);
     let started = Instant::now();
     // With this TTL, renewals are up to 200 ms apart, which leaves time for a failover.
     renewed(&alive, 19).await;
@@ -62,7 +62,7 @@ async fn a_lease_is_kept_beyond_its_ttl_until_the_server_says_that_it_is_gone() 
 async fn the_callback_for_risk_runs_once_before_the_loss() {
     let member = Fake::start(Script { renewal_ttl_s: None, ..Script::default() });
     let client = client(&[&member]);
-    let alive = client.keep_alive(&client.grant(TTL).await.expect("granted"));
+    let alive = client.hold(&client.grant(TTL).await.expect("granted"), None);
     let (tell, mut told) = mpsc::channel(2);
     alive.on_risk(move || tell.try_send(()).expect("there is room"));
     assert_eq!(within(told.recv()).await, Some(()));
@@ -77,7 +77,7 @@ async fn a_renewal_finds_another_member_when_its_own_dies() {
     let second = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&first, &second]);
     let grant = client.grant(TTL).await.expect("granted");
-    let alive = client.keep_alive(&grant);
+    let alive = client.hold(&grant, None);
     renewed(&alive, 1).await;
     assert!(!first.script().renewals.is_empty());
     first.kill();
@@ -94,7 +94,7 @@ async fn a_response_with_a_shorter_ttl_does_not_shorten_the_deadline() {
     });
     let client = client(&[&member]);
     let grant = client.grant(TTL).await.expect("granted");
-    let alive = client.keep_alive(&grant);
+    let alive = client.hold(&grant, None);
     let mut hold = alive.subscribe();
     let mut deadline_after = async |count| {
         let is_it = |hold: &Hold| !matches!(hold, Hold::Held { renewals, .. } if *renewals < count);
@@ -111,7 +111,7 @@ async fn a_response_about_another_lease_is_not_a_renewal() {
     let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), renewal_id: Some(8), ..Script::default() });
     let client = client(&[&member]);
     let grant = client.grant(TTL).await.expect("granted");
-    let loss = within(client.keep_alive(&grant).lost()).await;
+    let loss = within(client.hold(&grant, None).lost()).await;
     let Loss::Unanswered { last_error: Some(error), .. } = loss else { panic!("{loss}") };
     assert!(error.contains("another lease"), "{error}");
 }
@@ -121,7 +121,7 @@ async fn dropping_a_keep_alive_stops_its_renewals() {
     let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&member]);
     let grant = client.grant(TTL).await.expect("granted");
-    let alive = client.keep_alive(&grant);
+    let alive = client.hold(&grant, None);
     let mut hold = alive.subscribe();
     hold.borrow_and_update();
     drop(alive);
@@ -135,7 +135,7 @@ async fn streams_ask_for_a_member_that_has_a_leader() {
     let member = Fake::start(Script { renewal_ttl_s: Some(TTL_S), ..Script::default() });
     let client = client(&[&member]);
     let grant = client.grant(TTL).await.expect("granted");
-    let alive = client.keep_alive(&grant);
+    let alive = client.hold(&grant, None);
     renewed(&alive, 1).await;
     let _watcher = client.watch(Watch::key("k")).await.expect("watching");
     let script = member.script();
@@ -157,7 +157,7 @@ async fn a_renewal_that_another_cluster_answers_does_not_count() {
     let third = Fake::start(script(1));
     let all = client(&[&first, &other_cluster, &third]);
     let grant = all.grant(Duration::from_secs(6)).await.expect("granted");
-    let alive = all.keep_alive(&grant);
+    let alive = all.hold(&grant, None);
     first.kill();
     let mut hold = alive.subscribe();
     within(hold.changed()).await.expect("it is kept");
@@ -170,7 +170,7 @@ async fn a_renewal_that_another_cluster_answers_does_not_count() {
     let two = client(&[&alone, &other_cluster]);
     let grant = two.grant(Duration::from_secs(6)).await.expect("granted");
     alone.kill();
-    let loss = within(two.keep_alive(&grant).lost()).await;
+    let loss = within(two.hold(&grant, None).lost()).await;
     assert!(matches!(loss, Loss::OtherCluster { .. }), "{loss:?}");
     let text = loss.to_string();
     assert!(text.contains("lost: http://") && text.contains("belongs to another cluster now"), "{text}");

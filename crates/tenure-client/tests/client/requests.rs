@@ -153,7 +153,7 @@ async fn an_endpoint_that_hangs_from_the_start_blocks_no_request() {
     within(long_timeout_client(&endpoints).keep_alive_once(LeaseId(7))).await.expect("renewed");
     let client = long_timeout_client(&endpoints);
     let grant = within(client.grant(Duration::from_secs(60))).await.expect("granted");
-    assert!(client.keep_alive(&grant).is_held());
+    assert!(client.hold(&grant, None).is_held());
 }
 
 #[tokio::test]

@@ -89,7 +89,7 @@ impl Store {
                 forget: true,
                 ..NewLease::default()
             };
-            let lease = self.client.grant_lease(lease).await?.id();
+            let lease = self.client.grant_lease(lease).await?.id;
             Put::new(key.clone(), record.value.clone()).lease(lease).into()
         };
         let is_same = Compare::mod_revision(key.clone()).equal(record.mod_revision);

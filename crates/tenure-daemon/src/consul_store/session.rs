@@ -107,7 +107,7 @@ impl Store {
         };
         let lease = match granted {
             Err(error) if error.code() == Some(Code::NotFound) => return Ok(None),
-            granted => granted?.id(),
+            granted => granted?.id,
         };
         let id = SessionId(u128::from(lease.0.cast_unsigned()) << 64 | u128::from(rand::random::<u64>()));
         let record = serde_json::to_vec(terms).expect("all keys are texts");

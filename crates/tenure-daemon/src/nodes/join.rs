@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use tenure_agent::services::node::{key, record_key};
-use tenure_client::{AnyGrant, Compare, Get, LeaseId, Put, Txn, leases::NewLease};
+use tenure_client::{Compare, Get, Grant, LeaseId, Put, Txn, leases::NewLease};
 use tokio::time::{sleep, timeout};
 
 use super::{Node, Nodes, RETRY_PAUSE, name::Verdict};
@@ -35,27 +35,27 @@ impl Nodes {
             };
             let earlier = LeaseId(stored.lease);
             let grant = self.lease((verdict == Some(Verdict::Resume)).then_some(earlier)).await?;
-            let alive = self.client.hold_any(&grant);
-            if self.write(grant.id(), stored.mod_revision, &mut has_record).await? {
+            let alive = self.client.hold(&grant, None);
+            if self.write(grant.id, stored.mod_revision, &mut has_record).await? {
                 if verdict == Some(Verdict::Replace) {
                     self.discard(earlier, "another agent has taken over its node").await;
-                } else if verdict.is_some() && grant.id() != earlier {
+                } else if verdict.is_some() && grant.id != earlier {
                     self.discard(earlier, "its node has a new lease").await;
                 }
                 break (grant, alive);
             }
-            if grant.id() != earlier {
-                self.discard(grant.id(), "the key of its node has changed").await;
+            if grant.id != earlier {
+                self.discard(grant.id, "the key of its node has changed").await;
             }
         };
         self.local.admission.grant();
         self.warn_if_cloned();
-        self.own.send_replace(Some(Ok(grant.id())));
+        self.own.send_replace(Some(Ok(grant.id)));
         Err(tokio::select! {
-            problem = self.stay(grant.id(), has_record) => problem,
+            problem = self.stay(grant.id, has_record) => problem,
             loss = alive.lost() => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
             never = self.guard_name(&grant) => match never {},
-            never = self.keep_reaping(grant.id()) => match never {},
+            never = self.keep_reaping(grant.id) => match never {},
         })
     }
 
@@ -90,11 +90,11 @@ impl Nodes {
     }
 
     /// After a restart or an outage, the node keeps its lease, and so its sessions.
-    async fn lease(&self, earlier: Option<LeaseId>) -> Result<AnyGrant> {
+    async fn lease(&self, earlier: Option<LeaseId>) -> Result<Grant> {
         let mut resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
         let ttl_ms = self.ttl.as_millis() as u64;
-        let details = resumed.as_ref().and_then(AnyGrant::details);
-        let earlier_ttl_ms = details.map_or(ttl_ms, |granted| granted.lease.ttl_ms);
+        let over_tenure_api = resumed.as_ref().filter(|grant| !grant.uses_etcd_api);
+        let earlier_ttl_ms = over_tenure_api.map_or(ttl_ms, |grant| grant.lease.ttl_ms);
         if earlier_ttl_ms < ttl_ms {
             self.client.renewals().renew(earlier.as_slice(), Some(self.ttl)).await?;
             resumed = self.client.renew_any(earlier.as_slice()).await?.pop();
@@ -103,14 +103,14 @@ impl Nodes {
         let Some(resumed) = resumed else { return Ok(self.client.grant_any(new).await?) };
         // A renewal with a shorter TTL would not move the deadline, and would hide the renewals from `name.rs` until then.
         if earlier_ttl_ms > ttl_ms {
-            if !self.may_have_sessions(resumed.id()).await? {
+            if !self.may_have_sessions(resumed.id).await? {
                 match self.client.grant_any(new).await {
                     Err(error) if !error.is_transient() => {}
                     granted => return Ok(granted?),
                 }
             }
             tracing::warn!(
-                ttl = ?resumed.ttl(),
+                ttl = ?resumed.ttl,
                 "the node keeps its longer TTL, because it has sessions or cannot get a new lease; its instances use the new --ttl"
             );
         }

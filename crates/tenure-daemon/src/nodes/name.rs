@@ -4,7 +4,7 @@
 use std::{convert::Infallible, future::pending, time::Duration};
 
 use tenure_agent::services::node::key;
-use tenure_client::{AnyGrant, Get, LeaseId};
+use tenure_client::{Get, Grant, LeaseId};
 use tokio::time::sleep;
 
 use super::{Node, Nodes};
@@ -126,15 +126,13 @@ impl Nodes {
     }
 
     /// Adds renewals if the usual three in each TTL are too rare.
-    pub(super) async fn guard_name(&self, grant: &AnyGrant) -> Infallible {
-        if grant.ttl() <= 3 * RENEW_EVERY {
+    pub(super) async fn guard_name(&self, grant: &Grant) -> Infallible {
+        if grant.ttl <= 3 * RENEW_EVERY {
             pending::<()>().await;
         }
-        let renew = async || match grant.details() {
-            Some(_) => {
-                self.client.renewals().in_background(grant.ttl()).renew(&[grant.id()], None).await.map(drop)
-            }
-            None => self.client.keep_alive_once(grant.id()).await.map(drop),
+        let renew = async || match grant.uses_etcd_api {
+            false => self.client.renewals().in_background(grant.ttl).renew(&[grant.id], None).await.map(drop),
+            true => self.client.keep_alive_once(grant.id).await.map(drop),
         };
         loop {
             // The usual renewals notice if the lease is lost.

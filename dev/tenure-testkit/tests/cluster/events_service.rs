@@ -22,7 +22,7 @@ fn lease(holder: &str, keys: &[&str], ttl_ms: u64) -> NewLease {
 
 async fn grant(client: &Client, leases: impl IntoIterator<Item = NewLease>) -> Vec<LeaseId> {
     let results = client.grant_all(leases.into_iter().collect()).await.expect("a response");
-    results.into_iter().map(|granted| granted.expect("a lease").id()).collect()
+    results.into_iter().map(|granted| granted.expect("a lease").id).collect()
 }
 
 async fn sleep_ms(ms: u64) {

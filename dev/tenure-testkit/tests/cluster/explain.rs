@@ -136,7 +136,7 @@ fn a_limited_user_learns_only_of_its_keys() {
         cluster.add_user("ann", [KeyRange::one("own")]).await;
         let admin = cluster.admin();
         let lease = NewLease { ttl_ms: 1000, grace_ms: 1000, ..NewLease::default() };
-        let id = admin.grant_lease(lease).await.expect("a lease").id();
+        let id = admin.grant_lease(lease).await.expect("a lease").id;
         for key in ["foreign", "own"] {
             put(&admin, Put::new(key, "").lease(id)).await;
         }

@@ -56,7 +56,7 @@ impl Watched {
             let keys =
                 vec![KeyValue { key: format!("{prefix}{number}").into(), value: "10.0.0.1:80".into() }];
             let lease = NewLease { ttl_ms, grace_ms, keys, ..NewLease::default() };
-            ids.push(client.grant_lease(lease).await.expect("a lease").id());
+            ids.push(client.grant_lease(lease).await.expect("a lease").id);
         }
         ids
     }

@@ -27,7 +27,7 @@ fn new_lease() -> NewLease {
 /// Renews a new lease in the background. `number` selects one of the ways to do that.
 async fn hold(client: &Client, number: u32) -> Box<dyn Any> {
     match number % 4 {
-        0 => Box::new(client.keep_alive(&client.grant(TTL).await.expect("a lease"))),
+        0 => Box::new(client.hold(&client.grant(TTL).await.expect("a lease"), None)),
         1 => Box::new(client.lease_group().keep(&client.grant_lease(new_lease()).await.expect("a lease"))),
         2 => Box::new(client.session("holder").ttl(TTL).open().await.expect("a session")),
         _ => Box::new(client.session("holder").ttl(TTL).holder_only().open().await.expect("a session")),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use tenure_client::{AnyGrant, Client, LeaseId, leases::NewLease};
+use tenure_client::{Client, Grant, LeaseId, leases::NewLease};
 use tenure_proto::limits::TTL_MS_MIN;
 
 use super::{in_ms, rows};
@@ -58,15 +58,14 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         holder_only,
         ..NewLease::default()
     };
-    let grant =
-        if needs_tenure { client.grant_lease(lease).await?.into() } else { client.grant_any(lease).await? };
-    let Some(granted) = grant.details() else {
+    let grant = if needs_tenure { client.grant_lease(lease).await? } else { client.grant_any(lease).await? };
+    if grant.uses_etcd_api {
         // For its note.
         rounded_up(ttl.unwrap_or_default());
         return print_seconds(&grant, out);
-    };
-    let id = granted.id();
-    let lease = granted.lease.clone();
+    }
+    let id = grant.id;
+    let lease = grant.lease.clone();
     let secret = prints_secret.then(|| lease.secret.clone());
     match out.format() {
         Format::Table => {
@@ -88,7 +87,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         }
         Format::Name => out.line(&id.to_string())?,
         Format::Json | Format::Yaml => out.document(&view::Grant {
-            header: Some(granted.header).into(),
+            header: Some(grant.header).into(),
             id: id.to_string(),
             ttl: lease.ttl_ms.div_ceil(1000),
             details: Some(lease.into()),
@@ -106,14 +105,14 @@ fn at_least_the_minimum(ttl: Duration) -> u64 {
 }
 
 /// etcd's API has only whole seconds.
-fn print_seconds(grant: &AnyGrant, out: &mut Out) -> Result<()> {
+fn print_seconds(grant: &Grant, out: &mut Out) -> Result<()> {
     match out.format() {
-        Format::Table => out.line(&format!("lease {} granted, ttl {}", grant.id(), show(grant.ttl())))?,
-        Format::Name => out.line(&grant.id().to_string())?,
+        Format::Table => out.line(&format!("lease {} granted, ttl {}", grant.id, show(grant.ttl)))?,
+        Format::Name => out.line(&grant.id.to_string())?,
         Format::Json | Format::Yaml => out.document(&view::Grant {
-            header: Some(grant.header()).into(),
-            id: grant.id().to_string(),
-            ttl: grant.ttl().as_secs(),
+            header: Some(grant.header).into(),
+            id: grant.id.to_string(),
+            ttl: grant.ttl.as_secs(),
             details: None,
             secret: None,
         })?,

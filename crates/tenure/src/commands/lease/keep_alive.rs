@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, thread, time::Duration};
 
 use anyhow::{Result, anyhow};
 use tenure_client::{
-    AnyGrant, Client, ClientError, Hold, KeepAlive, LeaseId, Loss,
+    Client, ClientError, Grant, Hold, KeepAlive, LeaseId, Loss,
     leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest},
 };
 use tenure_reports::explain::Cause;
@@ -76,14 +76,14 @@ async fn change_ttl(client: &Client, ids: &[LeaseId], ttl: Duration) -> Result<(
 }
 
 /// Prints the first renewal. A lease that is missing then is reported as not found, not as lost.
-fn show_all(renewed: &[AnyGrant], missing: &[LeaseId], out: &mut Out) -> Result<()> {
+fn show_all(renewed: &[Grant], missing: &[LeaseId], out: &mut Out) -> Result<()> {
     for lease in renewed {
-        match (lease.details(), out.format()) {
-            (Some(granted), Format::Table) if granted.lease.ttl_ms == 0 => {
-                let parent = LeaseId(granted.lease.parent);
-                out.line(&format!("lease {} needs no renewals; it ends with lease {parent}", lease.id()))?;
+        match out.format() {
+            Format::Table if lease.lease.ttl_ms == 0 => {
+                let parent = LeaseId(lease.lease.parent);
+                out.line(&format!("lease {} needs no renewals; it ends with lease {parent}", lease.id))?;
             }
-            _ => show_renewal(out, lease.id(), lease.ttl())?,
+            _ => show_renewal(out, lease.id, lease.ttl)?,
         }
     }
     for &id in missing {
@@ -93,12 +93,12 @@ fn show_all(renewed: &[AnyGrant], missing: &[LeaseId], out: &mut Out) -> Result<
 }
 
 /// Renews leases once. Also returns those that do not exist.
-async fn renew(client: &Client, ids: &[LeaseId]) -> Result<(Vec<AnyGrant>, Vec<LeaseId>)> {
+async fn renew(client: &Client, ids: &[LeaseId]) -> Result<(Vec<Grant>, Vec<LeaseId>)> {
     let renewed = match client.renew_any(ids).await {
         Ok(renewed) => renewed,
         Err(error) => return Err(with_cause(client, ids, error).await),
     };
-    let found: BTreeSet<_> = renewed.iter().map(AnyGrant::id).collect();
+    let found: BTreeSet<_> = renewed.iter().map(|grant| grant.id).collect();
     let missing = ids.iter().copied().filter(|id| !found.contains(id)).collect();
     Ok((renewed, missing))
 }
@@ -135,12 +135,10 @@ async fn keep(client: &Client, ids: &[LeaseId], args: &cli::KeepAlive, out: &mut
         return show_all(&leases, &missing, out);
     }
     for lease in &leases {
-        if let Some(granted) = lease.details()
-            && granted.lease.ttl_ms == 0
-        {
+        if lease.lease.ttl_ms == 0 {
             show_all(&leases, &[], out)?;
-            let id = granted.id();
-            let parent = LeaseId(granted.lease.parent);
+            let id = lease.id;
+            let parent = LeaseId(lease.lease.parent);
             let text =
                 format!("lease {id} has no TTL and ends with its parent; renew lease {parent} instead");
             return Err(Failure::Usage(text).into());
@@ -151,16 +149,13 @@ async fn keep(client: &Client, ids: &[LeaseId], args: &cli::KeepAlive, out: &mut
     let reporter = Reporter { client: client.clone(), reports, reserved: 3 * count, format: out.format() };
     let mut renewing = JoinSet::new();
     for lease in &leases {
-        let alive = match lease.details() {
-            Some(granted) => client.hold(granted, args.adapt.clone()),
-            None if args.adapt.is_some() => {
-                return Err(
-                    Failure::Usage("--adapt needs Tenure, because etcd cannot change a TTL".into()).into()
-                );
-            }
-            None => client.hold_any(lease),
-        };
-        let has_grace = lease.details().is_some_and(|granted| granted.lease.grace_ms > 0);
+        if lease.uses_etcd_api && args.adapt.is_some() {
+            return Err(
+                Failure::Usage("--adapt needs Tenure, because etcd cannot change a TTL".into()).into()
+            );
+        }
+        let alive = client.hold(lease, args.adapt.clone());
+        let has_grace = lease.lease.grace_ms > 0;
         renewing.spawn(reporter.clone().follow(alive, has_grace));
     }
     drop(reporter);

@@ -63,7 +63,7 @@ async fn visit(client: &Client, warehouse: &Session, product: &str) -> Result<()
     let number = rand::random_range(10_000..100_000);
     let ttl_ms = rand::random_range(4..20) * 1000;
     let cart = NewLease { ttl_ms, holder: format!("cart-{number}"), ..NewLease::default() };
-    let cart = client.grant_lease(cart).await?.id();
+    let cart = client.grant_lease(cart).await?.id;
     let items = json!({ product: rand::random_range(1..4) }).to_string();
     client.txn(create(&format!("carts/{number}"), |key| Put::new(key, items).lease(cart))).await?;
     if rand::random_ratio(2, 5) {

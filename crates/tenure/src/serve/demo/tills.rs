@@ -25,7 +25,7 @@ pub fn start(programs: &mut Programs) -> Result<()> {
 
 async fn run(ProgramRun { client, is_first }: ProgramRun, name: &str, crashes: bool) -> Result<Crash> {
     let grant = client.grant(TTL).await?;
-    let lease = client.keep_alive(&grant);
+    let lease = client.hold(&grant, None);
     let register = || create(&format!("tills/{name}"), |key| Put::new(key, "open").lease(grant.id));
     // The key of an earlier run may not have expired yet.
     while !client.txn(register()).await?.succeeded {

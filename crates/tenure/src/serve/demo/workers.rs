@@ -96,7 +96,7 @@ async fn import(ProgramRun { client, .. }: ProgramRun, holder: &str) -> Result<C
         };
         let holder = format!("{holder}/batch-{number}");
         let batch = NewLease { parent: session.id().0, holder, keys: vec![progress], ..NewLease::default() };
-        batches.push_back(client.grant_lease(batch).await?.id());
+        batches.push_back(client.grant_lease(batch).await?.id);
         if batches.len() == BATCH_COUNT {
             pause(10.0..25.0).await;
             client.revoke_all(batches.pop_front().as_slice(), "the batch is imported").await?;

@@ -99,7 +99,7 @@ fn a_full_disk_costs_no_lease_and_is_over_as_soon_as_there_is_space() {
     block_on(async {
         let mut held = Vec::new();
         for number in 0..HELD {
-            held.push(client.keep_alive(&lease(&client, &format!("held/{number}"), HELD_TTL).await));
+            held.push(client.hold(&lease(&client, &format!("held/{number}"), HELD_TTL).await, None));
         }
         let doomed = lease(&client, "doomed", Duration::from_secs(1_000)).await.id;
         lease(&client, "ending", full_for / 2).await;

@@ -69,7 +69,7 @@ fn each_change_gives_only_its_service_a_higher_index_that_all_agents_share() {
         let (cluster, a, b) = start().await;
         let admin = cluster.admin();
         let lease = NewLease { ttl_ms: 60_000, grace_ms: 60_000, ..NewLease::default() };
-        let lease = admin.grant_lease(lease).await.unwrap().id();
+        let lease = admin.grant_lease(lease).await.unwrap().id;
         for key in ["/services/db/1", "/services/web/old-1", "/services/web/old-2"] {
             put(&cluster, key).await;
         }

@@ -32,7 +32,7 @@ fn counts_facts_and_filters_reveal_nothing_that_is_hidden() {
             let claim = NewLease { resource: lock.into(), ..lease("", &[], HOUR_MS) };
             let held = admin.grant_lease(claim).await.expect("a lease");
             admin
-                .break_lock(lock.as_bytes(), held.id(), held.lease.claims[0].token, "stuck")
+                .break_lock(lock.as_bytes(), held.id, held.lease.claims[0].token, "stuck")
                 .await
                 .expect("a break");
         }

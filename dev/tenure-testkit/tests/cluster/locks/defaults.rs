@@ -162,7 +162,7 @@ fn data_below_the_name_holds_no_lock_and_no_resource() {
 
         let lease =
             NewLease { ttl_ms: 10_000, resource: "orders".into(), only_if_free: true, ..NewLease::default() };
-        let id = client.grant_lease(lease).await.unwrap().id();
+        let id = client.grant_lease(lease).await.unwrap().id;
         assert!(client.txn(Txn::new().when(Compare::lease_is_active(id))).await.unwrap().succeeded);
         let listed =
             client.list_leases(ListRequest { ids: vec![id.0], ..ListRequest::default() }).await.unwrap();

@@ -54,7 +54,7 @@ fn late_and_missing_instances_stay_healthy_after_an_outage() {
         }
         let lease = NewLease { ttl_ms: 10_000, grace_ms: 3_600_000, ..NewLease::default() };
         let lease = client.grant_lease(lease).await.expect("granted");
-        client.put(Put::new(key("late"), "h:1").lease(lease.id())).await.expect("written");
+        client.put(Put::new(key("late"), "h:1").lease(lease.id)).await.expect("written");
         let mut follower = follow(&cluster).await;
         let mut waiter = follow(&cluster).await;
         let unmodified = follow(&cluster).await.without_recovery();

@@ -1,5 +1,4 @@
-//! Requests of etcd's lease API, where TTLs are whole seconds. They work with Tenure and etcd. [`crate::leases`] has Tenure's own lease
-//! API. To renew a lease in the background, use [`crate::KeepAlive`].
+//! Requests of etcd's lease API, where TTLs are whole seconds. They work with Tenure and etcd.
 
 use std::time::Duration;
 
@@ -7,34 +6,21 @@ use tenure_proto::etcdserverpb::{self as pb, lease_client::LeaseClient};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
+use super::Grant;
 use crate::{
     channel::{
         CallChannel, Client, MESSAGE_BYTES_MAX, Repeat, Rules,
         renewal_stream::{Renewal, delay_ms},
     },
-    clock::{Deadline, Moment},
+    clock::Moment,
     error::ClientError,
+    lease_id::LeaseId,
 };
-
-pub use crate::lease_id::LeaseId;
 
 /// Converts a TTL to the whole seconds of etcd's API. Fractions are rounded up.
 pub fn whole_seconds(ttl: Duration) -> i64 {
     let seconds = ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0));
     i64::try_from(seconds).unwrap_or(i64::MAX)
-}
-
-/// A granted lease.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Grant {
-    /// The ID, with which you attach keys to the lease, renew it and revoke it.
-    pub id: LeaseId,
-    /// The TTL that the server granted. It may be longer than requested.
-    pub ttl: Duration,
-    /// The holder can rely on the lease until this deadline without a renewal.
-    pub deadline: Deadline,
-    /// The header of the server's response, with the cluster ID and the revision.
-    pub header: pb::ResponseHeader,
 }
 
 /// The result of a renewal.
@@ -96,12 +82,13 @@ impl Renewal for EtcdRenewal {
 }
 
 impl Client {
-    /// Grants a lease. The server chooses the ID, and the TTL is rounded up to whole seconds. To renew it, call [`Client::keep_alive`].
+    /// Grants a lease. The server chooses the ID, and the TTL is rounded up to whole seconds. To renew it, call [`Client::hold`].
     pub async fn grant(&self, ttl: Duration) -> Result<Grant, ClientError> {
         self.grant_as(LeaseId(0), ttl).await
     }
 
     /// Grants a lease with this ID. It is an error if the lease exists.
+    #[doc(hidden)]
     pub async fn grant_as(&self, id: LeaseId, ttl: Duration) -> Result<Grant, ClientError> {
         let request = pb::LeaseGrantRequest { ttl: whole_seconds(ttl), id: id.0 };
         let (sent_at, response) = self
@@ -115,12 +102,7 @@ impl Client {
             .await?;
         let ttl = answered(response.ttl)
             .ok_or(ClientError::Protocol { what: "the server granted a lease without a TTL" })?;
-        Ok(Grant {
-            id: LeaseId(response.id),
-            ttl,
-            deadline: Deadline::new(sent_at, ttl),
-            header: response.header.unwrap_or_default(),
-        })
+        Ok(Grant::in_seconds(LeaseId(response.id), ttl, sent_at, response.header))
     }
 
     /// Revokes the lease and deletes its keys. Fails with [`ClientError::LeaseNotFound`] if it does not exist.
@@ -186,8 +168,7 @@ impl Client {
             .await
             .map_err(ClientError::of_renewal)?;
         let ttl = answered(response.ttl).ok_or(ClientError::LeaseNotFound { id })?;
-        let header = response.header.unwrap_or_default();
-        Ok(Grant { id, ttl, deadline: Deadline::new(sent_at, ttl), header })
+        Ok(Grant::in_seconds(id, ttl, sent_at, response.header))
     }
 }
 
