@@ -7,8 +7,6 @@ use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
-use crate::decode::decode;
-
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new()
@@ -100,7 +98,7 @@ impl Error {
 /// The blocks of one kind, at least one. All other text is ignored.
 fn read(file: &[u8], wanted: &'static Kind) -> Result<Vec<Vec<u8>>, Error> {
     // Blocks are ASCII. Comments between them can have any encoding.
-    let text = decode(file).unwrap_or_else(|_| String::from_utf8_lossy(file).into_owned());
+    let (text, ..) = encoding_rs::UTF_8.decode(file);
     // `cat` leaves byte order marks in the middle, and joins two lines if a file has no line break at its end.
     let text = text.replace('\u{feff}', "").replace("----------BEGIN ", "-----\n-----BEGIN ");
     let mut lines = text.split(['\n', '\r']).map(str::trim);
@@ -174,7 +172,7 @@ mod tests {
             (before_lines("# ") + ONE).into(),
             format!("ENCRYPTED\n-----BEGIN NOTE-----\n{ONE}").into(),
             ONE.replace("b25l", "Comment: a\n\nb2 5l").into(),
-            ONE.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            format!("\u{feff}{ONE}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
         ] {
             assert_eq!(certificates(&file), Ok(vec![b"one".to_vec()]), "{}", file.escape_ascii());
         }

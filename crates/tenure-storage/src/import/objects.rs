@@ -1,7 +1,8 @@
 //! Splits an export into its JSON objects, also after jq, PowerShell or an editor has saved it. Only one object is in memory at a time.
 
-use std::io::{self, BufRead, Read};
+use std::io::{BufRead, BufReader, Read};
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use serde_json::error::Category;
 use tenure_replica::disk::snapshot::VALUE_BYTES_MAX;
 
@@ -71,26 +72,19 @@ fn for_each_line(
     input: &mut dyn BufRead,
     mut take: impl FnMut(u64, &str) -> Result<(), ImportError>,
 ) -> Result<(), ImportError> {
-    let mut start = Vec::new();
-    Read::take(&mut *input, 4).read_to_end(&mut start).map_err(ImportError::Io)?;
-    let line_break: &[u8] = match start[..] {
-        [0xff, 0xfe, 0, 0] | [1..=0xff, 0, 0, 0] => b"\n\0\0\0",
-        [0, 0, 0xfe, 0xff] | [0, 0, 0, 1..=0xff] => b"\0\0\0\n",
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => b"\n\0",
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => b"\0\n",
-        _ => b"\n",
-    };
-    let mut input = start.as_slice().chain(input);
+    let utf8 = DecodeReaderBytesBuilder::new().utf8_passthru(true).build(input);
+    let mut input = BufReader::new(utf8);
     let mut number = 1;
     loop {
-        let limited = (&mut input).take(OBJECT_BYTES_MAX as u64 + 1);
-        let bytes = read_line(limited, line_break).map_err(ImportError::Io)?;
+        let mut bytes = Vec::new();
+        let mut limited = (&mut input).take(OBJECT_BYTES_MAX as u64 + 1);
+        limited.read_until(b'\n', &mut bytes).map_err(ImportError::Io)?;
         if bytes.is_empty() {
             return Ok(());
         }
         check_size(number, bytes.len())?;
         let text = tenure_text::decode(&bytes).map_err(|_| match number {
-            1 => invalid(1, "it is not text. Unpack a compressed export first. For a backup, use `tenure snapshot restore`"),
+            1 => invalid(1, "it is not text. Unpack a compressed export, or save it as UTF-8. For a backup, use `tenure snapshot restore`"),
             _ => invalid(number, "it is cut off, or its encoding is invalid; save the whole export as UTF-8"),
         })?;
         for line in text.lines() {
@@ -98,16 +92,6 @@ fn for_each_line(
             number += 1;
         }
     }
-}
-
-/// Reads up to and including a line break. In UTF-16 and UTF-32, the byte `\n` can also be part of another character.
-fn read_line(mut input: impl BufRead, line_break: &[u8]) -> io::Result<Vec<u8>> {
-    let mut line = Vec::new();
-    while !line.ends_with(line_break) && input.read_until(b'\n', &mut line)? > 0 {
-        let rest_of_unit = line.len().next_multiple_of(line_break.len()) - line.len();
-        (&mut input).take(rest_of_unit as u64).read_to_end(&mut line)?;
-    }
-    Ok(line)
 }
 
 fn check_size(line: u64, bytes: usize) -> Result<(), ImportError> {

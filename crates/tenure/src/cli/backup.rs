@@ -62,7 +62,7 @@ pub struct Export {
 /// Like tenure snapshot restore, it creates a member of a new cluster, whose revision jumps to the Unix time in microseconds. Run it for
 /// each member with the same export and the same flags, except for --name, --initial-advertise-peer-urls and --data-dir.
 ///
-/// It also reads jq's indented output, CRLF, UTF-16 and UTF-32, and refuses unknown fields. With -o json, need_password lists the users
+/// It also reads jq's indented output, CRLF and UTF-16, and refuses unknown fields. With -o json, need_password lists the users
 /// who need a password. Logins with certificates work at once.
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -29,7 +29,7 @@ use crate::duration;
 /// contain root CAs, intermediate CAs, and the certificates of individual servers or clients.
 ///
 /// Key files must be PKCS#8, PKCS#1 or SEC 1 without a password. Keys from Java's keytool work. PEM files may be indented, and may have
-/// comments, CRLF, UTF-16 or UTF-32. Certificates and their key can share a file.
+/// comments, CRLF or UTF-16. Certificates and their key can share a file.
 ///
 /// A server does not start if a file is missing or invalid. If its own certificate has expired, it logs an error and uses it.
 #[derive(Debug, Subcommand)]

@@ -282,7 +282,7 @@ pub struct ConfigRollback {
 /// The items keep their order. Comments are dropped. In env, docker and properties, a value must have the type of its existing item. In
 /// YAML, a number such as 9.90 is stored as a string, so it is refused for an item that is a number.
 ///
-/// Files can be in UTF-8, UTF-16 or UTF-32, with Unix or Windows line endings. Convert other encodings first, for example with `iconv -f
+/// Files can be in UTF-8 or UTF-16, with Unix or Windows line endings. Convert other encodings first, for example with `iconv -f
 /// latin1 -t utf-8`. If a name occurs twice, the last value wins in env, docker and properties. The other formats refuse it, even if one
 /// is nested and the other is dotted.
 ///

@@ -6,7 +6,7 @@
 //! - Anchors, aliases and `<<` work. `<<` overrides the settings above it, so write it first. An unknown key that holds an anchor causes
 //!   only a warning.
 //! - A second document is refused. Under the name `etcd`, it only causes a warning, as unknown tags do.
-//! - UTF-8, UTF-16, UTF-32, byte order marks, Windows line endings and no-break spaces are supported.
+//! - UTF-8, UTF-16, byte order marks, Windows line endings and no-break spaces are supported.
 
 use std::collections::BTreeMap;
 
