@@ -17,7 +17,6 @@ mod index;
 mod permissions;
 mod publish;
 mod run;
-mod slab;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -25,6 +24,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use slab::Slab;
 use tenure_state::State;
 use tenure_state::bugs::Bugs;
 use tenure_state::effort::Effort;
@@ -35,13 +35,12 @@ use self::group::{EventFilter, Groups};
 use self::index::GroupKey;
 use self::publish::Publishing;
 use self::run::Run;
-use self::slab::Slab;
 use self::stream::Stream;
 use crate::effect::{WatchOutput, WatchRefusal, WatchStats};
 use crate::ids::StreamId;
 use crate::input::{WatchCreate, WatchInput};
 
-type WatcherKey = u32;
+type WatcherKey = usize;
 
 /// Messages to streams, in order.
 pub type Outputs = Vec<(StreamId, WatchOutput)>;
@@ -203,7 +202,7 @@ impl Hub {
         }
         self.revision = state.revision();
         assert!(missed <= self.revision.next(), "a snapshot took the present back");
-        let keys: Vec<WatcherKey> = self.watchers.keys().collect();
+        let keys: Vec<WatcherKey> = self.watchers.iter().map(|(key, _)| key).collect();
         for key in keys {
             let watcher = &mut self.watchers[key];
             if matches!(watcher.sync_state, SyncState::Synced(_)) {
@@ -219,7 +218,7 @@ impl Hub {
     /// The revision jumped to `compacted`, over revisions of a lost history. Synced watchers that asked for an earlier start may come from
     /// there, so they get the error that it was compacted. Call this before [`Hub::publish`].
     pub fn history_lost(&mut self, compacted: Revision) {
-        let keys: Vec<WatcherKey> = self.watchers.keys().collect();
+        let keys: Vec<WatcherKey> = self.watchers.iter().map(|(key, _)| key).collect();
         for key in keys {
             let Watcher { sync_state, start, .. } = self.watchers[key];
             if matches!(sync_state, SyncState::Synced(_)) && start != Revision::ZERO && start < compacted {

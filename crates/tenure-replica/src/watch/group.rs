@@ -1,5 +1,6 @@
 //! Groups watchers with the same range and options. Each event is matched, counted and encoded once for the whole group.
 
+use slab::Slab;
 use tenure_state::effort::{self, Effort};
 use tenure_state::key::KeyRange;
 use tenure_state::record::{Event, Record};
@@ -7,7 +8,6 @@ use tenure_state::record::{Event, Record};
 use super::WatcherKey;
 use super::index::{GroupKey, Index, Shape};
 use super::run::Runs;
-use super::slab::Slab;
 
 /// The options that all watchers of a group share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

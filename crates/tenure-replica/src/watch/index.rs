@@ -12,7 +12,7 @@ use rustc_hash::FxHasher;
 use smallvec::SmallVec;
 use tenure_state::key::KeyRange;
 
-pub(super) type GroupKey = u32;
+pub(super) type GroupKey = usize;
 
 /// A range in the form that the index uses. It has its own copy of the bytes, because those of a request are part of a network buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,8 @@ impl Hub {
     /// Checks a limited number of watchers. [`Hub::turn`] continues.
     pub(super) fn check_permissions(&mut self, state: &State, out: &mut Outputs) {
         let Some(from) = self.unchecked else { return };
-        let keys: Vec<_> = self.watchers.keys_from(from).take(WATCHERS_PER_TURN).collect();
+        let in_use = (from..self.watchers.capacity()).filter(|key| self.watchers.contains(*key));
+        let keys: Vec<_> = in_use.take(WATCHERS_PER_TURN).collect();
         self.unchecked = keys.last().filter(|_| keys.len() == WATCHERS_PER_TURN).map(|last| last + 1);
         for key in keys {
             let watcher = &self.watchers[key];

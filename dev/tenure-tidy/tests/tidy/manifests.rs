@@ -111,6 +111,7 @@ const PURE: &[(&str, &[(&str, &str)])] = &[
             ("protobuf", "Raft's own messages, encoded"),
             ("raft", "consensus"),
             ("rustc-hash", "a hasher without a seed"),
+            ("slab", "watchers under small numbers, which are reused in a fixed order"),
             ("slog", "what raft logs to"),
             ("smallvec", "short lists without an allocation"),
             ("thiserror", "texts of errors"),
