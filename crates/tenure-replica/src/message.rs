@@ -111,11 +111,7 @@ impl Message {
             }
             Message::LostLog { term, index } => M::LostLog(pb::LostLog { term, index }),
             Message::Behind { behind } => M::Behind(pb::Behind { behind }),
-            Message::Memory { bytes } => {
-                return pb::Message { memory: Some(pb::Memory { bytes }), ..pb::Message::default() }
-                    .encode_to_vec()
-                    .into();
-            }
+            Message::Memory { bytes } => M::Memory(pb::Memory { bytes }),
             Message::Confirmed(confirmed) => {
                 let confirmation =
                     |(LeaseId(renewal_id), Revision(revision))| pb::Confirmation { renewal_id, revision };
@@ -129,10 +125,7 @@ impl Message {
     /// Entries share the memory of `bytes`.
     pub fn decode(bytes: Bytes) -> Result<Message, MessageError> {
         use pb::message::Message as M;
-        let pb::Message { message, memory, confirmations } = pb::Message::decode(bytes)?;
-        if let Some(pb::Memory { bytes }) = memory {
-            return Ok(Message::Memory { bytes });
-        }
+        let pb::Message { message, confirmations } = pb::Message::decode(bytes)?;
         if !confirmations.is_empty() {
             let pair = |one: pb::Confirmation| (LeaseId(one.renewal_id), Revision(one.revision));
             return Ok(Message::Confirmed(confirmations.into_iter().map(pair).collect()));
@@ -156,6 +149,7 @@ impl Message {
                 index: answer.index,
                 clock: Nanos(answer.clock),
             },
+            M::Memory(pb::Memory { bytes }) => Message::Memory { bytes },
             M::Compare(compare) => Message::Compare { index: compare.index },
             M::Fingerprint(pb::Fingerprint { index, form, fingerprint }) => {
                 Message::Fingerprint { index, form, fingerprint }
@@ -346,13 +340,11 @@ mod tests {
         assert_eq!(Message::decode(Bytes::new()), Err(MessageError::UnknownKind));
         assert!(matches!(Message::decode(Bytes::from_static(&[0xff])), Err(MessageError::Malformed(_))));
         let unknown = pb::Message {
-            memory: None,
             confirmations: Vec::new(),
             message: Some(pb::message::Message::Raft(pb::Raft { kind: 99, ..Default::default() })),
         };
         assert_eq!(Message::decode(unknown.encode_to_vec().into()), Err(MessageError::UnknownKind));
         let not_ascending = pb::Message {
-            memory: None,
             confirmations: Vec::new(),
             message: Some(pb::message::Message::Renew(pb::Renew {
                 ids: Bytes::from_static(&[2, 0]),

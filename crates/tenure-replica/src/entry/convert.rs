@@ -171,18 +171,15 @@ pub(super) fn batch_from_log(batch: log::Batch) -> ProposalId {
     ProposalId { member: MemberId(member), life, number }
 }
 
-/// The number of [`Alarm::Quota`], which [`log::AlarmKind`] reserves.
-const ALARM_KIND_QUOTA: i32 = 5;
-
 pub(super) fn alarm_to_log(action: AlarmAction, member: MemberId, alarm: Alarm) -> log::Alarm {
     let kind = match alarm {
-        Alarm::NoSpace => log::AlarmKind::NoSpace.into(),
-        Alarm::Corrupt => log::AlarmKind::Corrupt.into(),
-        Alarm::Diverged => log::AlarmKind::Diverged.into(),
-        Alarm::DiskFull => log::AlarmKind::DiskFull.into(),
-        Alarm::Quota => ALARM_KIND_QUOTA,
+        Alarm::NoSpace => log::AlarmKind::NoSpace,
+        Alarm::Corrupt => log::AlarmKind::Corrupt,
+        Alarm::Diverged => log::AlarmKind::Diverged,
+        Alarm::DiskFull => log::AlarmKind::DiskFull,
+        Alarm::Quota => log::AlarmKind::Quota,
     };
-    log::Alarm { activate: action == AlarmAction::Activate, member: member.0, kind }
+    log::Alarm { activate: action == AlarmAction::Activate, member: member.0, kind: kind.into() }
 }
 
 pub(super) fn alarm_from_log(alarm: &log::Alarm) -> Result<Write, EntryError> {
@@ -194,7 +191,7 @@ pub(super) fn alarm_from_log(alarm: &log::Alarm) -> Result<Write, EntryError> {
             log::AlarmKind::Corrupt => Alarm::Corrupt,
             log::AlarmKind::Diverged => Alarm::Diverged,
             log::AlarmKind::DiskFull => Alarm::DiskFull,
-            log::AlarmKind::Unknown if alarm.kind == ALARM_KIND_QUOTA => Alarm::Quota,
+            log::AlarmKind::Quota => Alarm::Quota,
             log::AlarmKind::Unknown => return Err(malformed("alarm of unknown type")),
         },
     })
