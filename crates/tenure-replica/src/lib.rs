@@ -243,41 +243,71 @@ impl Replica {
 
     /// Runs one turn at `now`, which must be read after the last of `inputs` arrived. Returns what to do, in order.
     pub fn step(&mut self, now: Nanos, inputs: impl IntoIterator<Item = Input>) -> Vec<Effect> {
+        self.begin_turn(now);
+        self.take_inputs(now, inputs.into_iter());
+        // Before Raft's output is taken, so that the proposals of this turn share its write to the log.
+        self.make_proposals(now);
+        self.take_ready(now);
+        self.apply_committed(now);
+        // After the entries, so that nothing that they completed waits another turn, or times out.
+        self.serve_clients(now);
+        // Last, because entries and reads name the values that they need from the disk.
+        self.move_values(now);
+        self.report_denial();
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Notices a pause of the process first, because it decides how far the lease clock advances.
+    fn begin_turn(&mut self, now: Nanos) {
         let is_late = self.pauses.is_late(now, |last_turn| self.next_deadline(last_turn));
         self.pauses.turn_begins(now, is_late);
         self.lease_steps.turn_begins(now, self.pauses.held_until(), &self.state);
         self.turn_again = false;
         self.applied_ops.clear();
+    }
+
+    fn take_inputs(&mut self, now: Nanos, inputs: impl Iterator<Item = Input>) {
         self.tick_quietly(now);
-        let inputs = inputs.into_iter();
         // Most inputs have an answer.
         self.effects.reserve(inputs.size_hint().0);
         for input in inputs {
             self.receive(now, input);
         }
+        // After the inputs, so that a heartbeat that has arrived prevents an election.
         self.tick(now);
         self.check_leadership(now);
+        // All of the above can change the role.
         self.notice_role(now);
+    }
+
+    fn make_proposals(&mut self, now: Nanos) {
+        debug_assert_eq!(self.role, self.consensus.role(), "the role decides where proposals go");
         self.update_disk_alarm(now);
         self.end_quota_alarm(now);
         self.compare_states(now);
+        // Before `propose`: if leases are due, a read waits for the next lease step, which this turn then proposes.
         self.ask_reads(now);
         self.propose(now);
         self.finish_upgrade(now);
-        self.take_ready(now);
+    }
+
+    fn apply_committed(&mut self, now: Nanos) {
         self.apply(now);
+        // These three read the state that the entries have left.
         self.check_histories(now);
         self.renew_ahead(now);
         self.end_cache_waits(now);
+        // An entry can promote or remove this member.
         self.notice_role(now);
+    }
+
+    fn serve_clients(&mut self, now: Nanos) {
+        debug_assert_eq!(self.role, self.consensus.role(), "the role decides which requests fail");
         self.serve_reads(now);
         self.time_out(now);
         self.serve_watches(now);
         self.serve_lease_changes(now);
         self.lease_work = self.state.prepare_leases(PREPARE_MAX);
-        self.move_values(now);
-        self.report_denial();
-        std::mem::take(&mut self.effects)
     }
 
     /// The index of the entry that is being applied at this moment, or 0. Only for the report of a panic.

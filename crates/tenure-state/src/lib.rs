@@ -37,6 +37,7 @@ mod forecast;
 mod format;
 mod grant;
 mod invariants;
+mod known_keys;
 mod loader;
 mod lock_wait;
 mod memory;

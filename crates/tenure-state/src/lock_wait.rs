@@ -13,6 +13,7 @@ use crate::claim::is_claim;
 use crate::command::{Op, Put, PutLease, Txn, Write};
 use crate::ids::{LeaseId, Nanos};
 use crate::key::KeyRange;
+use crate::known_keys::{CONSUL_HOLDER, CONSUL_KEYS};
 use crate::lease::Group;
 use crate::refusal::Refusal;
 use crate::write::Draft;
@@ -21,10 +22,6 @@ use crate::write::Draft;
 const WAIT_MIN: Nanos = Nanos::from_secs(10);
 /// A lock with a TTL of hours must not keep the cluster from granting any for as long.
 const WAIT_MAX: Nanos = Nanos::from_secs(60);
-
-/// The agent marks the holder of a lock of Consul with the key `/consul/kv/KEY\0session`.
-const CONSUL_KEYS: &str = "/consul/kv/";
-const CONSUL_HOLDER: &[u8] = b"\0session";
 
 impl State {
     /// The leases that hold a lock or wait for one.

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 
 use super::{EndedLeases, Kept};
 use crate::applied::{Change, Dropped, EndedLease};
+use crate::known_keys;
 
 /// How many leases each part has at most. All members must agree on it.
 pub const ARCHIVED_MAX: usize = 10_000;
@@ -30,9 +31,9 @@ pub(crate) const OVERRIDE_NAMES_BYTES_MAX: usize = 1100;
 
 /// The set and the item of a key such as `/config-overrides/SET/ITEM`, or of the key that marks the item as new.
 pub(crate) fn override_of(key: &[u8]) -> Option<(&[u8], &[u8])> {
-    let rest = key.strip_prefix(b"/config-overrides/")?;
+    let rest = key.strip_prefix(known_keys::OVERRIDES)?;
     let (set, item) = rest.split_at(rest.iter().position(|byte| *byte == b'/')?);
-    Some((set, item.strip_prefix(b"/.new/").unwrap_or(&item[1..])))
+    Some((set, item.strip_prefix(known_keys::NEW_ITEM).unwrap_or(&item[1..])))
 }
 
 impl EndedLease {

@@ -2,9 +2,11 @@
 //!
 //! Members of all versions must agree on the result for any bytes. So this uses no JSON library, and does not validate the value.
 
+use crate::known_keys::CRON_RUNS;
+
 /// The job of a key such as `/cron/JOB/TIME`.
 pub(super) fn job_of(key: &[u8]) -> Option<&[u8]> {
-    let rest = key.strip_prefix(b"/cron/")?;
+    let rest = key.strip_prefix(CRON_RUNS)?;
     let (job, time) = rest.split_at(rest.iter().position(|byte| *byte == b'/')?);
     (!job.is_empty() && is_number(&time[1..])).then_some(job)
 }

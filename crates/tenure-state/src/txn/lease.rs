@@ -11,9 +11,8 @@ use crate::claim::claim_key;
 use crate::command::{Compare, CompareResult, CompareTarget, Op, STRICT_FORMAT, Txn};
 use crate::ids::LeaseId;
 use crate::key::KeyRange;
+use crate::known_keys::LEASE_TIME;
 use crate::record::Record;
-
-const KEY_PREFIX: &[u8] = b"\0lease/";
 
 /// The result of a comparison, as far as the lease itself decides it.
 pub(super) enum Verdict {
@@ -24,14 +23,14 @@ pub(super) enum Verdict {
 
 /// The lease that a key stands for. Its ID has up to 16 hex digits.
 pub fn lease_of_key(key: &[u8]) -> Option<LeaseId> {
-    let digits = key.strip_prefix(KEY_PREFIX).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))?;
+    let digits = key.strip_prefix(LEASE_TIME).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))?;
     u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok().map(|id| LeaseId(id.cast_signed()))
 }
 
 impl Compare {
     /// The comparison that is true if a lease is active, and has more than `ms` left.
     pub fn of_lease(id: LeaseId, ms: i64) -> Compare {
-        let key = [KEY_PREFIX, alloc::format!("{id}").as_bytes()].concat().into();
+        let key = [LEASE_TIME, alloc::format!("{id}").as_bytes()].concat().into();
         Compare {
             range: KeyRange::One(key),
             result: CompareResult::Greater,

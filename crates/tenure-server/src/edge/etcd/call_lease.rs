@@ -31,7 +31,7 @@ pub(super) async fn grant(handle: &Handle) -> Result<LeaseId, Failure> {
     let plain = plain.validate().expect("it has an ID and no details");
     let marked = NewLease::new(terms).validate().expect("it has an ID and no keys");
     match handle.grant_all(vec![marked]).await {
-        // They cannot store a holder. This lease expires instead of ending with Unlock.
+        // The log's format cannot store a holder yet. This lease expires instead of ending with Unlock.
         Err(Failure::OldMembers { .. } | Failure::FormatsHeld) => handle.grant(plain).await.map(|_| id),
         granted => {
             granted?.1.pop().expect("there is one result per lease")?;
