@@ -1,41 +1,70 @@
-//! Replaces files so that a crash or a power loss leaves either the old or the new content. All functions block.
+//! Replaces files so that readers, a crash or a power loss find either the old or the new content. All functions block.
 
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// The extension that is added to the name of a file while it is written.
-#[doc(hidden)]
 pub const PART: &str = "part";
 
-/// Creates or replaces a file, and fsyncs it. Only its owner can read it, because it may contain secrets.
-#[doc(hidden)]
+/// A file that is written under a temporary name, in the same directory because a rename cannot cross file systems. It is deleted unless
+/// it is finished, so it cannot keep a full disk full.
+#[derive(Debug)]
+pub struct AtomicFile<'a> {
+    path: &'a Path,
+    part: PathBuf,
+}
+
+impl AtomicFile<'_> {
+    /// Writes nothing yet.
+    pub fn new(path: &Path) -> AtomicFile<'_> {
+        AtomicFile { path, part: path.with_added_extension(PART) }
+    }
+
+    /// Creates an empty file to write to. Only its owner can read it, because it may contain secrets.
+    pub fn create(&self) -> io::Result<File> {
+        // What an earlier attempt has left may have another mode, or be a link.
+        let _ = fs::remove_file(&self.part);
+        OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&self.part)
+    }
+
+    /// The temporary name.
+    pub fn part(&self) -> &Path {
+        &self.part
+    }
+
+    /// Fsyncs the file, and then gives it its name.
+    pub fn finish(&self, file: &File) -> io::Result<()> {
+        file.sync_all()?;
+        fs::rename(&self.part, self.path)?;
+        sync_parent(self.path)
+    }
+}
+
+impl Drop for AtomicFile<'_> {
+    fn drop(&mut self) {
+        // After the rename, there is no file with this name.
+        let _ = fs::remove_file(&self.part);
+    }
+}
+
+/// Creates or replaces a file.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     replace_with(path, |file| file.write_all(content))
 }
 
 /// Like [`replace`], for content that is written in pieces.
-#[doc(hidden)]
 pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let mut part = path.as_os_str().to_owned();
-    part.push(format!(".{PART}"));
-    let mut file = create_private(part.as_ref())?;
-    // An incomplete file would keep a full disk full.
-    write(&mut file).and_then(|()| file.sync_data()).inspect_err(|_| drop(fs::remove_file(&part)))?;
-    fs::rename(&part, path)?;
-    sync_parent(path)
-}
-
-#[doc(hidden)]
-pub fn create_private(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
+    let atomic_file = AtomicFile::new(path);
+    let mut file = atomic_file.create()?;
+    write(&mut file)?;
+    atomic_file.finish(&file)
 }
 
 /// Makes it durable that a file was renamed or deleted.
-#[doc(hidden)]
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
@@ -43,7 +72,7 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::os::unix::fs::PermissionsExt;
 
     use super::*;
 
@@ -55,8 +84,12 @@ mod tests {
         assert_eq!(fs::metadata(&path).expect("it exists").permissions().mode() & 0o777, 0o600);
 
         // This device accepts writes, but no fsync.
-        symlink("/dev/null", dir.path().join("copy.json.part")).expect("a link");
-        replace(&path, b"new").expect_err("the fsync fails");
+        let device = File::create("/dev/null").expect("it exists");
+        let atomic_file = AtomicFile::new(&path);
+        atomic_file.create().expect("it is created");
+        atomic_file.finish(&device).expect_err("the fsync fails");
+        drop(atomic_file);
+        assert!(!dir.path().join("copy.json.part").exists());
         assert_eq!(fs::read(&path).expect("it exists"), b"old");
     }
 

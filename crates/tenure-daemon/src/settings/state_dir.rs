@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tenure_agent::atomic_file::{self, PART, create_private, sync_parent};
+use tenure_agent::atomic_file::{self, PART, sync_parent};
 
 pub(crate) struct StateDir {
     path: PathBuf,
@@ -22,7 +22,12 @@ impl StateDir {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(path.join(folder));
             created.map_err(|error| failed("create --state-dir", path, &error))?;
         }
-        let lock = create_private(&path.join("lock"))
+        let lock = OpenOptions::new()
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(path.join("lock"))
             .map_err(|error| failed("write to --state-dir", path, &error))?;
         match lock.try_lock() {
             Ok(()) => Ok(StateDir { path: path.to_owned(), _lock: lock }),

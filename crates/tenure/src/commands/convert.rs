@@ -14,7 +14,7 @@ use tenure_storage::backup::{self, Converted, Counts, Loss, Source};
 use crate::{
     cli::Convert,
     exit::Failure,
-    files::{atomic_file::AtomicFile, interruptible, pipe::Pipe},
+    files::{interruptible, output_file::OutputFile, pipe::Pipe},
     print::{self, Format, Out, size},
 };
 
@@ -55,10 +55,10 @@ pub fn convert(args: Convert, out: &mut Out) -> Result<()> {
 
 fn to_file(source: Source, path: PathBuf, overwrite: bool) -> Result<Converted> {
     interruptible::run(move |on_progress| {
-        let atomic_file = AtomicFile::begin(&path, overwrite)?;
-        let file = atomic_file.create()?;
-        let converted = backup::convert_to_etcd(source, &file, atomic_file.part(), on_progress)?;
-        atomic_file.finish(&file)?;
+        let output_file = OutputFile::begin(&path, overwrite)?;
+        let file = output_file.create()?;
+        let converted = backup::convert_to_etcd(source, &file, output_file.part(), on_progress)?;
+        output_file.finish(&file)?;
         Ok(converted)
     })
 }

@@ -16,7 +16,7 @@ use super::replay::first_bad_entry;
 use crate::{
     cli::{Check, Export},
     exit::{self, Failure},
-    files::atomic_file::AtomicFile,
+    files::output_file::OutputFile,
     print::{self, Colour, Format, Out},
 };
 
@@ -127,18 +127,18 @@ pub fn export(args: &Export) -> Result<()> {
     let exported = match args.out.as_ref().filter(|path| *path != Path::new("-")) {
         None => export(&mut BufWriter::new(io::stdout().lock()))?,
         Some(path) => {
-            let atomic_file = AtomicFile::begin(path, args.overwrite)?;
-            let mut file = BufWriter::new(atomic_file.create()?);
+            let output_file = OutputFile::begin(path, args.overwrite)?;
+            let mut file = BufWriter::new(output_file.create()?);
             let exported =
                 export(&mut file).map_err(|error| match error.downcast_ref().is_some_and(is_full) {
-                    true => error.context(atomic_file.cannot_write()),
+                    true => error.context(output_file.cannot_write()),
                     false => error,
                 })?;
             let file = file
                 .into_inner()
                 .map_err(|error| error.into_error())
-                .with_context(|| atomic_file.cannot_write())?;
-            atomic_file.finish(&file)?;
+                .with_context(|| output_file.cannot_write())?;
+            output_file.finish(&file)?;
             exported
         }
     };

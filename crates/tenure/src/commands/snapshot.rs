@@ -9,9 +9,9 @@ use tenure_storage::backup::{self, Counts, Source, Summary};
 use crate::{
     cli::{Save, SnapshotStatus},
     files::{
-        atomic_file::AtomicFile,
         download::{Download, Retries},
         interruptible,
+        output_file::OutputFile,
         pipe::Pipe,
     },
     print::{self, Format, Out, size},
@@ -22,15 +22,15 @@ pub async fn save(client: &Client, args: &Save, out: &mut Out) -> Result<()> {
     if let Some(pipe) = Pipe::open(path)? {
         return save_to_pipe(client, Arc::new(pipe)).await;
     }
-    let atomic_file = AtomicFile::begin(path, args.overwrite)?;
+    let output_file = OutputFile::begin(path, args.overwrite)?;
     let mut retries = Retries::of(client);
     let (file, bytes) = loop {
-        match receive(client, &atomic_file).await {
+        match receive(client, &output_file).await {
             Ok(received) => break received,
             Err(error) => retries.allow(error)?,
         }
     };
-    atomic_file.finish(&file)?;
+    output_file.finish(&file)?;
     match out.format() {
         Format::Table => print::note(&format!("{} saved, {}", path.display(), size(bytes.cast_signed()))),
         Format::Name => out.line(&path.display().to_string())?,
@@ -46,11 +46,11 @@ struct Saved<'a> {
 }
 
 /// Writes the received data. Also returns the number of bytes.
-async fn receive(client: &Client, atomic_file: &AtomicFile<'_>) -> Result<(File, u64)> {
+async fn receive(client: &Client, output_file: &OutputFile<'_>) -> Result<(File, u64)> {
     let mut download = Download::start(client).await?;
-    let mut file = atomic_file.create()?;
+    let mut file = output_file.create()?;
     while let Some(piece) = download.next().await? {
-        file.write_all(&piece).with_context(|| atomic_file.cannot_write())?;
+        file.write_all(&piece).with_context(|| output_file.cannot_write())?;
     }
     Ok((file, download.bytes()))
 }

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tenure_agent::config::{Order, files::FileFormat, items::Items};
 
-use crate::{files::atomic_file::AtomicFile, print, problem::Problem};
+use crate::{files::output_file::OutputFile, print, problem::Problem};
 
 /// How many links are followed, as in Linux. They can form a cycle.
 const LINK_COUNT_MAX: usize = 40;
@@ -145,8 +145,8 @@ fn write(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
 }
 
 fn replace(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
-    let atomic_file = AtomicFile::begin(path, true)?;
-    let mut part = atomic_file.create()?;
+    let output_file = OutputFile::begin(path, true)?;
+    let mut part = output_file.create()?;
     if let Some(old) = like {
         let new = part.metadata()?;
         if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
@@ -155,8 +155,8 @@ fn replace(path: &Path, text: &str, like: Option<&Metadata>) -> Result<()> {
         }
         part.set_permissions(old.permissions())?;
     }
-    part.write_all(text.as_bytes()).with_context(|| atomic_file.cannot_write())?;
-    atomic_file.finish(&part)
+    part.write_all(text.as_bytes()).with_context(|| output_file.cannot_write())?;
+    output_file.finish(&part)
 }
 
 /// Truncates last, so that readers never find the file empty.
