@@ -409,7 +409,7 @@ scale=1 time=4s lone_time=3s rate_time=10s clients_time=30s short_time=10m
 leases=$((100000 / scale))
 cpu='--goal=cpu_us_per_op.ratio<='
 
-# The page finds results by the names of the workloads, and describes their sizes: crates/tenure-bench/src/page/layout.rs.
+# The page finds results by the names of the workloads, and describes their sizes: dev/tenure-bench-page/src/layout.rs.
 
 # Everyday load. Three connections and 63 workers spread the requests evenly over three members.
 # The clients send 300 renewals a second. If fewer are answered, the machine is too busy for a result.
@@ -522,6 +522,7 @@ markdown() { echo "$setups" && echo && "$load" bench report "${documents[@]}"; }
 if [ -n "$out" ]; then markdown >"$out"; else markdown; fi
 if [ -n "$docs" ]; then
 	[ "$(wc -l <<<"$setups")" -eq 1 ] || refuse "the page needs results of one day and machine, but these are mixed:"$'\n'"$setups"
-	"$load" bench report "${documents[@]}" --page "$root/docs/internals/benchmarks.md" --setup "$setups"
+	cargo run --quiet --manifest-path "$root/Cargo.toml" -p tenure-bench-page -- \
+		"$root/docs/internals/benchmarks.md" "$setups" "${documents[@]}"
 fi
 [ ${#missed[@]} -eq 0 ] || { say "failed or missed a goal: ${missed[*]}" && exit 1; }

@@ -539,19 +539,11 @@ pub struct Watch {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  tenure bench report results/*.json > results.md
-  tenure bench report results/*.json --page docs/internals/benchmarks.md   # as scripts/bench.sh --docs does")]
+  tenure bench report results/*.json > results.md")]
 pub struct Report {
     /// Files written by --json or -o json
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// Write a summary into the marked part of this Markdown file, and an SVG chart next to it. The results must come from
-    /// scripts/bench.sh
-    #[arg(long, value_name = "FILE")]
-    pub page: Option<PathBuf>,
-    /// A sentence for the page that says when and where the results were measured
-    #[arg(long, value_name = "TEXT", requires = "page")]
-    pub setup: Option<String>,
 }
 
 #[cfg(test)]

@@ -21,7 +21,6 @@ mod leases;
 mod library;
 mod metric;
 mod os;
-mod page;
 mod process;
 mod progress;
 mod report;
@@ -39,8 +38,9 @@ use tokio::task::LocalSet;
 use crate::{args::Shared, goal::Goal, progress::Progress, report::Figures, target::Target};
 pub use crate::{
     args::{Bench, Report},
-    page::write as write_page,
-    report::Document,
+    metric::Metric,
+    report::{Document, markdown_table, number},
+    stats::ratio,
     target::{NewClient, Options},
 };
 

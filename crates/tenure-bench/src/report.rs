@@ -120,7 +120,7 @@ impl Document {
     }
 
     /// A figure of the first or second server.
-    pub(crate) fn figure(&self, side: usize, metric: &str) -> Option<f64> {
+    pub fn figure(&self, side: usize, metric: &str) -> Option<f64> {
         self.servers.get(side)?.figures.get(metric)
     }
 

@@ -66,14 +66,6 @@ fn print_results(results: &Document, out: &mut Out) -> Result<()> {
 }
 
 fn print_reports(report: &Report, out: &mut Out) -> Result<()> {
-    if let Some(path) = &report.page {
-        let missing =
-            tenure_bench::write_page(path, report.setup.as_deref().unwrap_or_default(), &report.files)?;
-        if !missing.is_empty() {
-            print::warn(&format!("the page lacks these workloads: {}", missing.join(", ")));
-        }
-        return Ok(());
-    }
     for (index, file) in report.files.iter().enumerate() {
         if index > 0 {
             out.line("")?;

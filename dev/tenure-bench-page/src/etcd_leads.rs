@@ -1,12 +1,13 @@
 //! Writes the table "Where etcd is ahead" of the benchmarks page. Figures with the same known cause share a row. The last row names all
 //! other figures in which etcd is ahead, so that the table cannot hide a regression.
 
+use tenure_bench::number;
+
 use super::{
     Results,
     layout::{SECTIONS, THROUGHPUT, TRADEOFFS, Table},
     rounded,
 };
-use crate::report::number;
 
 /// A smaller lead is within the variation between runs.
 const LEAD_MIN: f64 = 1.05;

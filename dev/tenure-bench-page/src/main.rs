@@ -1,5 +1,5 @@
-//! `bench report --page`: writes the results of `scripts/bench.sh` into `docs/internals/benchmarks.md`, with a chart. Every statement about the
-//! results is derived from them, so that none becomes wrong after the next run. The first server is Tenure, the second is etcd.
+//! Writes the results of `scripts/bench.sh` into `docs/internals/benchmarks.md`, with a chart. Every statement about the results is
+//! derived from them, so that none becomes wrong after the next run. The first server is Tenure, the second is etcd.
 
 mod chart;
 mod etcd_leads;
@@ -7,17 +7,15 @@ mod layout;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
+    env, fs,
+    io::{self, Write},
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use tenure_bench::{Document, markdown_table, number, ratio};
 
 use self::layout::{CPU, Column, Figure, Load, SECTIONS, Section, Table};
-use crate::{
-    report::{Document, markdown_table, number},
-    stats::ratio,
-};
 
 const BEGIN: &str = "<!-- scripts/bench.sh --docs writes everything from here to the end mark. -->\n";
 const END: &str = "<!-- end mark -->\n";
@@ -29,8 +27,20 @@ const FAULTS: [(&str, &str); 3] =
 /// By the name of the workload.
 struct Results(BTreeMap<String, Document>);
 
+fn main() -> Result<()> {
+    let mut args = env::args().skip(1);
+    let (Some(page), Some(setup)) = (args.next(), args.next()) else {
+        bail!("usage: tenure-bench-page PAGE SETUP RESULTS...")
+    };
+    let missing = write(page.as_ref(), &setup, &args.map(PathBuf::from).collect::<Vec<_>>())?;
+    if !missing.is_empty() {
+        writeln!(io::stderr(), "the page lacks these workloads: {}", missing.join(", "))?;
+    }
+    Ok(())
+}
+
 /// Replaces the marked part of the page, and the chart next to it. Returns the workloads for which `files` has no results.
-pub fn write(page: &Path, setup: &str, files: &[PathBuf]) -> Result<Vec<&'static str>> {
+fn write(page: &Path, setup: &str, files: &[PathBuf]) -> Result<Vec<&'static str>> {
     let results = Results::read(files)?;
     let old = fs::read_to_string(page).with_context(|| format!("cannot read {}", page.display()))?;
     let parts = old.split_once(BEGIN).and_then(|(head, rest)| Some((head, rest.split_once(END)?.1)));
@@ -183,9 +193,9 @@ fn rounded(value: Option<f64>) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use tenure_bench::Metric;
 
     use super::*;
-    use crate::metric::Metric;
 
     /// Writes a page from the figures of both servers in each workload. Returns the page and its chart.
     fn written(results: &[(&str, Value, Value)]) -> (String, String) {

@@ -209,7 +209,7 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Tenure's own client",
-        text: "Tenure gets these requests from its Rust library, which [multiplexes](../../clients/spec/multiplexing.md) them. \
+        text: "Tenure gets these requests from its Rust library, which [multiplexes](../libraries/README.md#multiplexing) them. \
                etcd gets calls of its API, on as many connections. 64 requests are in flight, unless the row says otherwise. The \
                1,000 clients renew in the background, where the library does not report a latency.",
         table: Table::Loads { columns: &[CPU, THROUGHPUT, MEDIAN, P99], loads: LIBRARY },
