@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/tenure/tenure/clients/go/internal/multiplex"
+	"github.com/tenure/tenure/clients/go/internal/reason"
 )
 
 // newEtcd is like clientv3.New, but starts again while a login gets no answer. The earlier attempts stay open.
@@ -98,8 +99,8 @@ func (c *Client) dial(endpoint string) (*connection, error) {
 		}))
 	}
 	innermost := []grpc.DialOption{
-		grpc.WithChainUnaryInterceptor(multiplex.Intercept, addCapabilities), grpc.WithChainStreamInterceptor(addStreamCapabilities),
-		grpc.WithMaxHeaderListSize(multiplex.DirectHeaderListBytes),
+		grpc.WithChainUnaryInterceptor(multiplex.Intercept, addCapabilities, keepReason),
+		grpc.WithChainStreamInterceptor(addStreamCapabilities), grpc.WithMaxHeaderListSize(multiplex.DirectHeaderListBytes),
 	}
 	conn, err := dialerWith(c.dialer, c.login, options, innermost).Dial(endpoint)
 	return &connection{conn, t}, err
@@ -130,6 +131,14 @@ func addWriteID(
 		}
 	}
 	return invoke(ctx, method, request, response, conn, others...)
+}
+
+func keepReason(
+	ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	var trailer metadata.MD
+	err := invoke(ctx, method, request, response, conn, append(slices.Clip(options), grpc.Trailer(&trailer))...)
+	return reason.Attach(err, trailer.Get(reason.Trailer))
 }
 
 // addCapabilities sees only ordinary calls. Multiplexed ones inherit the capabilities of their stream.

@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/tenure/tenure/clients/go/internal/reason"
 )
 
 // Test for these errors with [errors.Is].
@@ -177,7 +179,7 @@ func isTurnedAway(err error) bool {
 
 // lockedIfRestored returns a LockedError if the cluster has refused a lock because it was just restored, and otherwise err.
 func lockedIfRestored(name string, err error) error {
-	if code(err) != codes.Unavailable || !strings.HasPrefix(status.Convert(err).Message(), "tenure: no new locks for another ") {
+	if reason.Of(err) != reason.LocksWait {
 		return err
 	}
 	return &LockedError{Name: name, lockWait: status.Convert(err).Message()}
@@ -190,9 +192,7 @@ func isProxyFailure(err error) bool {
 }
 
 // isOutOfDate says whether an attempt did nothing, because the cluster cannot tell whether it has seen the write's ID.
-func isOutOfDate(err error) bool {
-	return code(err) == codes.FailedPrecondition && status.Convert(err).Message() == "tenure: the write ID is out of date"
-}
+func isOutOfDate(err error) bool { return reason.Of(err) == reason.WriteIDOutdated }
 
 // isFinalRefusal says whether a typed error holds for all attempts of a write with an ID. A refused login or permission gets no
 // receipt, so it says nothing about the other attempts. Nor does an invalid request: each member has its own limits.
@@ -207,16 +207,16 @@ func isLockWait(err error) bool {
 }
 
 // cancellation restores the error for which the server has cancelled a watch.
-func cancellation(reason string) error {
+func cancellation(message string) error {
 	for _, err := range []error{
 		rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision,
 		rpctypes.ErrGRPCRequestTooManyRequests,
 	} {
-		if strings.Contains(reason, rpctypes.ErrorDesc(err)) {
+		if strings.Contains(message, rpctypes.ErrorDesc(err)) {
 			return err
 		}
 	}
-	return status.Error(codes.Unavailable, "the watch was cancelled: "+reason)
+	return status.Error(codes.Unavailable, "the watch was cancelled: "+message)
 }
 
 // typed adds the matching error of this package to an error of the server.

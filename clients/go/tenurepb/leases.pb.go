@@ -255,8 +255,8 @@ type Lease struct {
 	CachePrefix []byte `protobuf:"bytes,23,opt,name=cache_prefix,json=cachePrefix,proto3" json:"cache_prefix,omitempty"`
 	// No key with this prefix has changed after this revision. The cache can rely on `remaining_ms` once its copy has reached the revision.
 	CacheRevision int64 `protobuf:"varint,24,opt,name=cache_revision,json=cacheRevision,proto3" json:"cache_revision,omitempty"`
-	// Names a lease whose `holder` is empty: the first 256 bytes of its lowest key, if the user may read this key. For an ended lease, it is the
-	// first of `keys`. Empty on older servers.
+	// Names a lease whose `holder` is empty: the first 256 bytes of its lowest key, if the user may read this key. For an ended lease, it is
+	// the first of `keys`.
 	FirstKey      []byte `protobuf:"bytes,25,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1209,8 +1209,7 @@ type Refusal struct {
 	// The holder of the resource, if only_if_free was set and it is still held.
 	HeldBy *Lease `protobuf:"bytes,3,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`
 	// RESOURCE_HELD, PARENT_NOT_FOUND, TREE_TOO_DEEP, LEASE_DIFFERS, CLAIM_EXISTS, AUTH_NOT_ENABLED, CACHES_NOT_ALLOWED, TOO_MANY_CACHES,
-	// INVALID or OTHER. Later versions may add more; for these, use `code`. Empty on older servers. They refuse a held resource with
-	// FAILED_PRECONDITION and a message that begins with "resource ".
+	// INVALID or OTHER. Later versions may add more; for these, use `code`.
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1283,8 +1282,7 @@ type KeepAliveRequest struct {
 	TtlMs uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// The secret of the holder-only leases among them. Other leases are renewed too, but that takes longer.
 	Secret string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
-	// The TTL that the client counts on. Leases that get less are exceptions, so it notices if somebody else has shortened their TTL. Older
-	// servers ignore it.
+	// The TTL that the client counts on. Leases that get less are exceptions, so it notices if somebody else has shortened their TTL.
 	ExpectedTtlMs uint64 `protobuf:"varint,4,opt,name=expected_ttl_ms,json=expectedTtlMs,proto3" json:"expected_ttl_ms,omitempty"`
 	// How long the server may delay this renewal, so that it shares an fsync with others. 0: a caller waits, so it is committed at once.
 	// The server also applies its own limits. If this is not set, or the server is older, it guesses from the pace of the client.
@@ -1697,26 +1695,25 @@ type ListRequest struct {
 	Page []byte `protobuf:"bytes,8,opt,name=page,proto3" json:"page,omitempty"`
 	// The tree below this lease.
 	Parent int64 `protobuf:"varint,9,opt,name=parent,proto3" json:"parent,omitempty"`
-	// Only leases that have a claim. Older servers ignore this condition.
+	// Only leases that have a claim.
 	WithClaims bool `protobuf:"varint,10,opt,name=with_claims,json=withClaims,proto3" json:"with_claims,omitempty"`
-	// Only leases in this state. EXPIRED and REVOKED need `ended`, and the other states are refused with it. Older servers ignore this
-	// condition.
+	// Only leases in this state. EXPIRED and REVOKED need `ended`, and the other states are refused with it.
 	State State `protobuf:"varint,11,opt,name=state,proto3,enum=tenure.v1.State" json:"state,omitempty"`
-	// Only leases whose holder begins with this text. Like `holder`, it finds no hidden leases. Older servers ignore this condition.
+	// Only leases whose holder begins with this text. Like `holder`, it finds no hidden leases.
 	HolderPrefix string `protobuf:"bytes,12,opt,name=holder_prefix,json=holderPrefix,proto3" json:"holder_prefix,omitempty"`
 	// Also return `live_counts` and `totals`. They do not depend on the conditions or the page. Refused with `ended`.
 	Counts bool `protobuf:"varint,13,opt,name=counts,proto3" json:"counts,omitempty"`
-	// Only leases that are `waiting`. Refused with `ended`. Older servers ignore this condition.
+	// Only leases that are `waiting`. Refused with `ended`.
 	Waiting bool `protobuf:"varint,14,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Include `ago_ms` in ended leases. Older servers ignore it.
+	// Include `ago_ms` in ended leases.
 	Ages bool `protobuf:"varint,15,opt,name=ages,proto3" json:"ages,omitempty"`
-	// Only leases whose holder contains this text, in any letter case. Ended leases are also found by the resources of their claims. At
-	// most 256 bytes. It finds no hidden leases. Older servers ignore this condition.
+	// Only leases whose holder contains this text, in any letter case. Ended leases are also found by the resources of their claims. At most
+	// 256 bytes. It finds no hidden leases.
 	Contains string `protobuf:"bytes,16,opt,name=contains,proto3" json:"contains,omitempty"`
-	// Only the leases of strict caches. Refused with `ended`. Older servers ignore this condition.
+	// Only the leases of strict caches. Refused with `ended`.
 	Caches bool `protobuf:"varint,17,opt,name=caches,proto3" json:"caches,omitempty"`
-	// Sort by the time left, the shortest first. Each page looks at all leases that match, and a lease that is renewed can be on several pages.
-	// Refused with `ended` and `resource`. Older servers ignore it.
+	// Sort by the time left, the shortest first. Each page looks at all leases that match, and a lease that is renewed can be on several
+	// pages. Refused with `ended` and `resource`.
 	ByTimeLeft bool `protobuf:"varint,18,opt,name=by_time_left,json=byTimeLeft,proto3" json:"by_time_left,omitempty"`
 	// Also return the dates of these revisions, such as fencing tokens. At most 10,000. Refused with `ended`.
 	Revisions     []int64 `protobuf:"varint,19,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
@@ -1893,12 +1890,12 @@ type ListResponse struct {
 	Leases []*Lease               `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"`
 	// Empty on the last page.
 	NextPage []byte `protobuf:"bytes,3,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`
-	// Only if `counts` was set. Missing if authentication is enabled and the user lacks the role `root`, and on older servers.
+	// Only if `counts` was set. Missing if authentication is enabled and the user lacks the role `root`.
 	LiveCounts *LiveCounts `protobuf:"bytes,4,opt,name=live_counts,json=liveCounts,proto3" json:"live_counts,omitempty"`
-	// Only if `counts` was set. Missing on older servers.
+	// Only if `counts` was set.
 	Totals *Totals `protobuf:"bytes,5,opt,name=totals,proto3" json:"totals,omitempty"`
 	// One for each of `revisions`, by the member's clock, for people to read. It can be early by 100 ms, or by 0.25 % of its age. 0 if the
-	// member was down or behind at the time, or has restarted since. Empty on older servers.
+	// member was down or behind at the time, or has restarted since.
 	DatesUnixMs   []int64 `protobuf:"varint,6,rep,packed,name=dates_unix_ms,json=datesUnixMs,proto3" json:"dates_unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2053,7 +2050,7 @@ type Totals struct {
 	Granted uint64                 `protobuf:"varint,1,opt,name=granted,proto3" json:"granted,omitempty"`
 	Expired uint64                 `protobuf:"varint,2,opt,name=expired,proto3" json:"expired,omitempty"`
 	Revoked uint64                 `protobuf:"varint,3,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	// Successful renewals, through any member. 0 on older servers.
+	// Successful renewals, through any member.
 	Renewed       uint64 `protobuf:"varint,4,opt,name=renewed,proto3" json:"renewed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2128,7 +2125,7 @@ type ListQueuesRequest struct {
 	Limit uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// next_page of the previous response.
 	Page []byte `protobuf:"bytes,4,opt,name=page,proto3" json:"page,omitempty"`
-	// Only resources that contain this text, in any letter case. At most 256 bytes. Older servers ignore this condition.
+	// Only resources that contain this text, in any letter case. At most 256 bytes.
 	Contains      string `protobuf:"bytes,5,opt,name=contains,proto3" json:"contains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2353,13 +2350,12 @@ func (x *Queue) GetHolder() string {
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ids   []int64                `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"`
-	// Leases that have a key with this prefix. A lease is also sent when it gets its first such key, except by older servers.
+	// Leases that have a key with this prefix. A lease is also sent when it gets its first such key.
 	KeyPrefix []byte `protobuf:"bytes,2,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
 	// The position of an earlier response from the same cluster. Leases that have ended since then are sent first, oldest first. 0: only
 	// new changes.
 	After uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
-	// Also without `key_prefix`, send a lease again when it gets its first key after its grant, so that `first_key` can name it. Older servers
-	// ignore it.
+	// Also without `key_prefix`, send a lease again when it gets its first key after its grant, so that `first_key` can name it.
 	FirstKeys     bool `protobuf:"varint,4,opt,name=first_keys,json=firstKeys,proto3" json:"first_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -40,7 +40,7 @@ type LeasesClient interface {
 	// Grants up to 10,000 leases in one log entry, with up to 10,000 keys. Returns one result per lease, in order. Some may succeed while
 	// others fail.
 	Grant(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
-	// The same as Grant. Use it if any lease is `reserved`: older servers refuse this call, but their Grant ignores the field.
+	// The same as Grant. The libraries of a24bf995 call it.
 	GrantReserved(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
 	// The same as Grant. Use it if any lease is `holder_only` or has a `cache_prefix`, for the same reason.
 	GrantHolderOnly(ctx context.Context, in *GrantRequest, opts ...grpc.CallOption) (*GrantResponse, error)
@@ -50,12 +50,11 @@ type LeasesClient interface {
 	KeepAlive(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveRequest, KeepAliveResponse], error)
 	// Revokes up to 10,000 leases and all their children, in one revision.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeResponse, error)
-	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim. Older servers refuse this
-	// call.
+	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim.
 	Break(ctx context.Context, in *BreakRequest, opts ...grpc.CallOption) (*BreakResponse, error)
 	// Returns a page of the lease table: live leases, or leases that ended recently.
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListResponse, error)
-	// Returns a page of the resources that have claims, such as locks. Older servers refuse this call.
+	// Returns a page of the resources that have claims, such as locks.
 	ListQueues(ctx context.Context, in *ListQueuesRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error)
 	// Streams leases whose state has changed, with their new values. A pending lease is sent when it starts to hold its resource. The first
 	// response does not wait for a change, so that the client knows its position. Responses are split to fit into 4 MiB.
@@ -179,7 +178,7 @@ type LeasesServer interface {
 	// Grants up to 10,000 leases in one log entry, with up to 10,000 keys. Returns one result per lease, in order. Some may succeed while
 	// others fail.
 	Grant(context.Context, *GrantRequest) (*GrantResponse, error)
-	// The same as Grant. Use it if any lease is `reserved`: older servers refuse this call, but their Grant ignores the field.
+	// The same as Grant. The libraries of a24bf995 call it.
 	GrantReserved(context.Context, *GrantRequest) (*GrantResponse, error)
 	// The same as Grant. Use it if any lease is `holder_only` or has a `cache_prefix`, for the same reason.
 	GrantHolderOnly(context.Context, *GrantRequest) (*GrantResponse, error)
@@ -189,12 +188,11 @@ type LeasesServer interface {
 	KeepAlive(grpc.BidiStreamingServer[KeepAliveRequest, KeepAliveResponse]) error
 	// Revokes up to 10,000 leases and all their children, in one revision.
 	Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error)
-	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim. Older servers refuse this
-	// call.
+	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim.
 	Break(context.Context, *BreakRequest) (*BreakResponse, error)
 	// Returns a page of the lease table: live leases, or leases that ended recently.
 	List(context.Context, *ListRequest) (*ListResponse, error)
-	// Returns a page of the resources that have claims, such as locks. Older servers refuse this call.
+	// Returns a page of the resources that have claims, such as locks.
 	ListQueues(context.Context, *ListQueuesRequest) (*ListQueuesResponse, error)
 	// Streams leases whose state has changed, with their new values. A pending lease is sent when it starts to hold its resource. The first
 	// response does not wait for a change, so that the client knows its position. Responses are split to fit into 4 MiB.

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/tenure/tenure/clients/go/internal/reason"
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
@@ -145,6 +146,11 @@ func finish(s *stream, result *tenurepb.CallResult, response proto.Message, opti
 	var err error
 	if codes.Code(result.Code) != codes.OK {
 		err = status.Error(codes.Code(result.Code), result.Message)
+		for _, entry := range result.Metadata {
+			if string(entry.Name) == reason.Trailer {
+				err = reason.Attach(err, []string{string(entry.Value)})
+			}
+		}
 	} else if invalid := proto.Unmarshal(result.Response, response); invalid != nil {
 		err = status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", invalid)
 	}

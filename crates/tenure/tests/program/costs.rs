@@ -12,7 +12,7 @@ use crate::harness::{Endpoints, Server, block_on, in_time};
 
 async fn grant(client: &Client, lease: NewLease, keys: impl Iterator<Item = bytes::Bytes>) -> LeaseId {
     let keys = keys.map(|key| KeyValue { key, value: "10.0.0.7:80".into() }).collect();
-    client.grant_lease(NewLease { keys, ..lease }).await.expect("granted").id()
+    client.grant_lease(NewLease { keys, ..lease }).await.expect("granted").id
 }
 
 fn for_an_hour() -> NewLease {

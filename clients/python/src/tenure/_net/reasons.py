@@ -1,6 +1,6 @@
 """Turns the errors of servers and of gRPC into those of this library. No other file reads their messages.
 
-etcd's API has few codes, so its messages are fixed, and Tenure sends the same ones.
+etcd's API has few codes, so its messages are fixed, and Tenure sends the same ones. Tenure's own errors name their reason in a trailer.
 """
 
 import re
@@ -16,6 +16,12 @@ _ADVICE: list[tuple[str, type[errors.TenureError], str]] = [
     ("database space exceeded", errors.StoreFull, "Delete keys and compact, or raise --quota-backend-bytes."),
     ("has been compacted", errors.Compacted, "Read the current keys, and continue from their revision."),
     ("lease not found", errors.LeaseNotFound, "Open a new session."),
+]
+# During a rolling upgrade, members of a24bf995 send these messages without their reason.
+_OLD_MESSAGES = [
+    ("tenure: authentication was enabled", b"AUTH_WAS_ENABLED"),
+    ("tenure: the write ID is out of date", b"WRITE_ID_OUTDATED"),
+    ("tenure: no new locks for another ", b"LOCKS_WAIT"),
 ]
 
 
@@ -42,17 +48,18 @@ class AuthNotEnabled(errors.Refused):
 def of_status(endpoint: str, status: Status, *, has_login: bool) -> errors.TenureError:
     """The error for a call that has failed, or a stream that has ended."""
     code, message = status.code, status.message or f"the call ended with the code {status.code}"
+    reason = status.reason or next((name for start, name in _OLD_MESSAGES if message.startswith(start)), b"")
     if re.search("invalid auth token|user name is empty|revision of auth store is old", message):
         if has_login:
             return StaleLogin(f"{endpoint}: {message}")
         return errors.LoginFailed(f"the cluster requires a login ({message}). Pass `user` and `password`.")
-    if has_login and message == "tenure: authentication was enabled":
+    if has_login and reason == b"AUTH_WAS_ENABLED":
         return StaleLogin(f"{endpoint}: {message}")
     if "authentication is not enabled" in message:
         return AuthNotEnabled(message)
-    if message == "tenure: the write ID is out of date":
+    if reason == b"WRITE_ID_OUTDATED":
         return StaleWriteId(message)
-    if message.startswith("tenure: no new locks for another "):
+    if reason == b"LOCKS_WAIT":
         return LocksWait(message)
     if status.is_unsent or re.search("too many requests|for learner|^there is no connection available$", message):
         return NotSent(f"{endpoint}: {message}")

@@ -28,13 +28,14 @@ import javax.net.ssl.SSLException;
 public final class Errors {
     private static final Metadata.Key<byte[]> MISSING_PERMISSION =
             Metadata.Key.of("tenure-missing-permission-bin", Metadata.BINARY_BYTE_MARSHALLER);
-    private static final Pattern NEEDS_LOGIN = Pattern.compile(
-            "etcdserver: (invalid auth token|user name is empty|revision of auth store is old)|tenure: authentication was enabled");
+    private static final Metadata.Key<String> REASON = Metadata.Key.of("tenure-reason", Metadata.ASCII_STRING_MARSHALLER);
+    private static final Pattern NEEDS_LOGIN =
+            Pattern.compile("etcdserver: (invalid auth token|user name is empty|revision of auth store is old)");
     private static final Pattern DECLINED = Pattern.compile("etcdserver: (too many requests|rpc not supported for learner)");
     private static final String STALLED = "there is no connection available";
-    private static final String LOCK_WAIT = "tenure: no new locks for another ";
-    private static final String NO_LOGIN = "the cluster needs a login; set a user and a password, or a client certificate";
-    private static final String WRONG_LOGIN = "the login has failed; check the user and the password";
+    private static final String LOCKS_WAIT = "LOCKS_WAIT";
+    private static final String WRITE_ID_OUTDATED = "WRITE_ID_OUTDATED";
+    private static final String AUTH_WAS_ENABLED = "AUTH_WAS_ENABLED";
 
     /** The member has certainly not executed the request, so even a write may be repeated. */
     static class Declined extends UnavailableException {
@@ -54,6 +55,42 @@ public final class Errors {
         }
     }
 
+    /** The member cannot serve any call. */
+    private static final class Stalled extends Declined {
+        private static final long serialVersionUID = 1L;
+
+        Stalled(String message) {
+            super(message);
+        }
+    }
+
+    /** The login is missing or wrong. This says nothing about permissions. */
+    private static final class LoginFailed extends PermissionException {
+        private static final long serialVersionUID = 1L;
+
+        LoginFailed(String message) {
+            super(message);
+        }
+    }
+
+    /** The cluster was just restored. Each lock counts as held, because its holder may be missing from the backup. */
+    private static final class LocksWait extends LockTimeoutException {
+        private static final long serialVersionUID = 1L;
+
+        LocksWait(String message) {
+            super(message);
+        }
+    }
+
+    /** This attempt did nothing. The cluster cannot tell whether it has applied another one with the same ID. */
+    private static final class WriteIdOutdated extends TenureException {
+        private static final long serialVersionUID = 1L;
+
+        WriteIdOutdated(String message) {
+            super(message);
+        }
+    }
+
     private Errors() {}
 
     /** Says whether a member may still apply a request that has failed in this way. */
@@ -63,11 +100,11 @@ public final class Errors {
 
     /** Says whether the error comes from a member that can serve calls. */
     static boolean isFromWorkingMember(RuntimeException error) {
-        return !isUnanswered(error) && !STALLED.equals(error.getMessage());
+        return !isUnanswered(error) && !(error instanceof Stalled);
     }
 
     static boolean isWriteIdOutdated(RuntimeException error) {
-        return "tenure: the write ID is out of date".equals(error.getMessage());
+        return error instanceof WriteIdOutdated;
     }
 
     /** Says whether an error holds for all attempts with the same write ID. Members check permissions and limits for each attempt. */
@@ -80,13 +117,30 @@ public final class Errors {
                 "a write to " + endpoint + " may or may not have been applied (" + cause.getMessage() + "); read before you repeat it");
     }
 
-    static boolean needsLogin(Status status) {
-        return NEEDS_LOGIN.matcher(String.valueOf(status.getDescription())).lookingAt();
+    static boolean needsLogin(Status status, Metadata trailers) {
+        return NEEDS_LOGIN.matcher(String.valueOf(status.getDescription())).lookingAt()
+                || reason(status, trailers).equals(AUTH_WAS_ENABLED);
     }
 
-    /** Says whether the user lacks a permission. A failed login has the same exception, but says nothing about permissions. */
+    /** Returns the cause of one of Tenure's own errors, or the empty string. */
+    private static String reason(Status status, Metadata trailers) {
+        String reason = trailers.get(REASON);
+        if (reason != null) {
+            return reason;
+        }
+        // During a rolling upgrade, members of a24bf995 send only the message.
+        String message = String.valueOf(status.getDescription());
+        if (message.startsWith("tenure: no new locks for another ")) {
+            return LOCKS_WAIT;
+        } else if (message.equals("tenure: the write ID is out of date")) {
+            return WRITE_ID_OUTDATED;
+        }
+        return message.equals("tenure: authentication was enabled") ? AUTH_WAS_ENABLED : "";
+    }
+
+    /** Says whether the user lacks a permission. */
     public static boolean isDenied(RuntimeException error) {
-        return error instanceof PermissionException && !NO_LOGIN.equals(error.getMessage()) && !WRONG_LOGIN.equals(error.getMessage());
+        return error instanceof PermissionException && !(error instanceof LoginFailed);
     }
 
     /** Counts a missing permission as success, but not a failed login. */
@@ -110,7 +164,7 @@ public final class Errors {
 
     /** Says whether the cluster grants no new locks yet, because it was just restored. */
     public static boolean isLockWait(RuntimeException error) {
-        return String.valueOf(error.getMessage()).startsWith(LOCK_WAIT);
+        return error instanceof LocksWait;
     }
 
     public static boolean isLeaseInUse(RuntimeException error) {
@@ -144,15 +198,19 @@ public final class Errors {
 
     static TenureException of(Status status, Metadata trailers) {
         String message = describe(status);
-        if (DECLINED.matcher(message).lookingAt() || message.equals(STALLED)) {
+        String reason = reason(status, trailers);
+        if (message.equals(STALLED)) {
+            return new Stalled(message);
+        } else if (DECLINED.matcher(message).lookingAt()) {
             return new Declined(message);
-        } else if (message.startsWith(LOCK_WAIT)) {
-            // Each lock counts as held, because its holder may be missing from the backup.
-            return new LockTimeoutException(message + "; wait longer, or try again later");
-        } else if (needsLogin(status)) {
-            return new PermissionException(NO_LOGIN);
+        } else if (reason.equals(LOCKS_WAIT)) {
+            return new LocksWait(message + "; wait longer, or try again later");
+        } else if (reason.equals(WRITE_ID_OUTDATED)) {
+            return new WriteIdOutdated(message);
+        } else if (needsLogin(status, trailers)) {
+            return new LoginFailed("the cluster needs a login; set a user and a password, or a client certificate");
         } else if (message.startsWith("etcdserver: authentication failed")) {
-            return new PermissionException(WRONG_LOGIN);
+            return new LoginFailed("the login has failed; check the user and the password");
         } else if (message.endsWith("required revision has been compacted")) {
             return new CompactedException(message + "; read the keys again");
         } else if (message.equals("etcdserver: request is too large") || message.contains("larger than max")) {

@@ -110,7 +110,7 @@ public final class Stream<Q, R> implements Subscription {
 
     private TenureException errorOf(Status status, Metadata trailers) {
         // A client with a certificate has no token, but must also open its streams again when authentication is enabled.
-        if (Errors.needsLogin(status) && (login.hasPassword() || status.getCode() == Status.Code.UNAVAILABLE)) {
+        if (Errors.needsLogin(status, trailers) && (login.hasPassword() || status.getCode() == Status.Code.UNAVAILABLE)) {
             login.expire(token);
             return new Errors.TokenRefused(String.valueOf(status.getDescription()));
         }
