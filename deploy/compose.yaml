@@ -1,7 +1,7 @@
-# Three members and the console on one machine, without TLS. See docs/operations/containers.md.
+# Three members and the console on one machine, without TLS. See docs/operations/install.md.
 #
 # The members advertise their service names, which the host cannot resolve. So run commands with --cluster inside a container. A member
-# whose volume was deleted cannot rejoin until you replace it: see docs/operations/members.md. A service is healthy only while it can use
+# whose volume was deleted cannot rejoin until you replace it: see docs/operations/cluster.md. A service is healthy only while it can use
 # the cluster. The console is an agent, and its tokens are in /var/lib/tenure/tokens.
 name: tenure
 

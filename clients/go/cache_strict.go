@@ -2,7 +2,7 @@
 // holds this lease, the cluster delays the response to each write until the cache has confirmed the write.
 //
 // The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the cache has all changes that
-// came before it. See "Strict caches" in docs/reference/clients.md.
+// came before it. See "Strict caches" in clients/spec/README.md.
 
 package tenure
 

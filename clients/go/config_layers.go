@@ -1,5 +1,5 @@
 // The sets of a chain with their overrides. From these, a reader computes the items that apply, also after an override has ended in an
-// outage. They are also the format of its file; see "Configuration sets" in docs/reference/formats.md.
+// outage. They are also the format of its file; see "Configuration sets" in clients/spec/formats.md.
 
 package tenure
 

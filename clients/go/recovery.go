@@ -1,5 +1,5 @@
 // Keeps instances in an InstanceList after an outage. Leases can expire during an outage although their instances work. Recovery is the
-// time in which they register again. See "Lists of instances" in docs/reference/clients.md.
+// time in which they register again. See "Lists of instances" in clients/spec/README.md.
 
 package tenure
 

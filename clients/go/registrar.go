@@ -1,4 +1,4 @@
-// Keeps the key of a registered instance up to date. Each round reads the key and repairs it, by the rules in docs/reference/formats.md.
+// Keeps the key of a registered instance up to date. Each round reads the key and repairs it, by the rules in clients/spec/formats.md.
 
 package tenure
 

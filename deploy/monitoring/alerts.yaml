@@ -180,7 +180,7 @@ groups:
           summary: "The agent {{ $labels.instance }} has instances that are not registered in the cluster."
           remedy: docs/operations/monitoring.md#tenureagentcannotregister
 
-  # docs/reference/problems.md has the conditions. All agents report the same problems, so each causes only one alert.
+  # docs/reference/events.md has the conditions. All agents report the same problems, so each causes only one alert.
   - name: tenure-problems
     rules:
       - alert: TenureMassExpiry

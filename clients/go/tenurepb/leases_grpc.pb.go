@@ -463,7 +463,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Strict caches: once a write is acknowledged, none of them returns an older value. Each has a lease with a `cache_prefix`. See
-// docs/reference/clients.md.
+// clients/spec/README.md.
 type CachesClient interface {
 	// Allows strict caches of a prefix. It needs write permission for the whole prefix. Each of its readers can then delay its writes by 4 s.
 	Allow(ctx context.Context, in *AllowRequest, opts ...grpc.CallOption) (*AllowResponse, error)
@@ -531,7 +531,7 @@ type Caches_ConfirmClient = grpc.BidiStreamingClient[ConfirmRequest, ConfirmResp
 // for forward compatibility.
 //
 // Strict caches: once a write is acknowledged, none of them returns an older value. Each has a lease with a `cache_prefix`. See
-// docs/reference/clients.md.
+// clients/spec/README.md.
 type CachesServer interface {
 	// Allows strict caches of a prefix. It needs write permission for the whole prefix. Each of its readers can then delay its writes by 4 s.
 	Allow(context.Context, *AllowRequest) (*AllowResponse, error)

@@ -1,11 +1,11 @@
 //! The server of `tenure agent`: services, configuration and web sessions over HTTP, DNS and xDS, for programs in any language.
 //!
-//! The agent is an ordinary client of the cluster, and uses the same keys as the rest of this crate. It checks health where the service
+//! The agent is an ordinary client of the cluster, and uses the same keys as `tenure-agent`. It checks health where the service
 //! runs, renews its lease, and answers reads from copies that watches keep up to date.
 //!
 //! ```no_run
-//! # async fn demo(client: tenure_client::Client) -> Result<(), crate::StartError> {
-//! use crate::{Agent, Settings};
+//! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_daemon::StartError> {
+//! use tenure_daemon::{Agent, Settings};
 //!
 //! let agent = Agent::start(client, Settings::new("/var/lib/tenure-agent")).await?;
 //! println!("listening on {}", agent.urls()[0]);

@@ -107,7 +107,7 @@ pub enum Halt {
     #[error(
         "this member acknowledged the log up to entry {index} of term {term}, but its directory no longer contains \
          it. So it must not rejoin as the same member. Remove it from the cluster, and add it again with an empty \
-         directory. If most members have lost their data, see docs/operations/quorum.md"
+         directory. If most members have lost their data, see docs/operations/recovery.md"
     )]
     LostLog { term: u64, index: u64 },
     #[error(

@@ -1,7 +1,7 @@
 //! Decides what is wrong in a cluster. `tenure problems`, the console and the agent's metrics all show this report.
 //!
 //! The check is divided into *areas*, such as services or jobs. If an area cannot be checked, the report says so, and still has the problems
-//! of the others. docs/reference/problems.md lists the rules.
+//! of the others. docs/reference/events.md lists the rules.
 
 mod cluster;
 mod config;

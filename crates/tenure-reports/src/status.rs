@@ -254,7 +254,7 @@ impl fmt::Display for Problem {
             }
             Problem::NoQuorum { voters, voters_reached } => write!(
                 f,
-                "no quorum: {voters_reached} of {voters} voters answer. Start the others. If their data is lost, see docs/operations/quorum.md"
+                "no quorum: {voters_reached} of {voters} voters answer. Start the others. If their data is lost, see docs/operations/recovery.md"
             ),
         }
     }

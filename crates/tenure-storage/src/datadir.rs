@@ -54,7 +54,7 @@ pub enum DirError {
         "{dir} is a data directory of etcd, which Tenure does not use or change. To convert it into a new directory, run \
          `tenure snapshot restore {dir}/{ETCD_DATABASE} --skip-hash-check --keep-revision --data-dir NEW`. That file is \
          complete only after a clean stop of etcd: after a crash, start etcd once and stop it. Restore all members from \
-         the file of the member that stopped last (docs/reference/etcd.md#etcds-data-directory)",
+         the file of the member that stopped last (docs/operations/moving-from-etcd.md#etcds-data-directory)",
         dir = path.display()
     )]
     Etcd { path: PathBuf },

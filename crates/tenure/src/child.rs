@@ -12,7 +12,7 @@
 //! Only Linux lets the supervisor adopt orphans. Other systems find them by their process group. So there, the command shares the group of
 //! the supervisor, unless it needs the terminal. The supervisor reads the whole process table to find them.
 //!
-//! Details that docs/guides/commands.md leaves out:
+//! Details that docs/guides/locks.md leaves out:
 //!
 //! - A command never starts under a lock that is lost or at risk.
 //! - A signal for `tenure` alone goes to the command, but not to its children. If the command has created its own process group, `tenure`

@@ -105,7 +105,7 @@ fn of_reason(reason: Reason) -> Option<&'static str> {
             "learners refuse most requests; set --endpoints to a voter (`tenure member list`)"
         }
         Reason::Corrupt => {
-            "the data of members differs. Compare it with `tenure endpoint hashkv --cluster`, and see docs/operations/damage.md"
+            "the data of members differs. Compare it with `tenure endpoint hashkv --cluster`, and see docs/operations/recovery.md"
         }
         Reason::LoginRequired => {
             "the cluster requires a login: set --user, or TENURE_USER and TENURE_PASSWORD"

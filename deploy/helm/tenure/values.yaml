@@ -79,7 +79,7 @@ storage:
 # Runs idle pods instead of the members and backups, so that you can work on their volumes.
 maintenance: false
 
-# See docs/operations/kubernetes-upgrades.md.
+# See docs/operations/kubernetes.md.
 upgrade:
   # Upgrades although members are not ready. The restart of another member can then lose the quorum.
   allowDownMembers: false
@@ -151,7 +151,7 @@ backup:
     requests: {cpu: 100m, memory: 256Mi}
     limits: {memory: 2Gi}
 
-# See docs/operations/kubernetes-agent.md. The main agent has the node name NAME-agent, and keeps its registrations on a volume. Restart
+# See docs/operations/kubernetes.md. The main agent has the node name NAME-agent, and keeps its registrations on a volume. Restart
 # the agents after you change their tokens or password. The console shows what the agent's user may read.
 agent:
   enabled: false

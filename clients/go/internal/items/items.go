@@ -1,4 +1,4 @@
-// Package items has the rules for the content of configuration sets, as in docs/reference/formats.md. It sends no requests.
+// Package items has the rules for the content of configuration sets, as in clients/spec/formats.md. It sends no requests.
 //
 // "log.level" is the item with this name, or "level" in the object "log". A set can have both "log" and "log.level".
 package items

@@ -1,6 +1,6 @@
 // Package multiplex sends small unary calls on a stream of Calls.Multiplex, where they share frames and system calls. It works below the
 // retries of the package tenure, and below all other interceptors. An "ordinary" call has its own stream of HTTP/2. It is used whenever
-// the shared stream is missing, or would change what the call does. See docs/reference/multiplexing.md.
+// the shared stream is missing, or would change what the call does. See clients/spec/multiplexing.md.
 package multiplex
 
 import (

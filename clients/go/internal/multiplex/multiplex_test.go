@@ -1,4 +1,4 @@
-// Tests of the rules for clients in docs/reference/multiplexing.md.
+// Tests of the rules for clients in clients/spec/multiplexing.md.
 
 package multiplex
 

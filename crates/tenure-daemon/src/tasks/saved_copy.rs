@@ -1,5 +1,5 @@
 //! The *saved copy*: the services, nodes and configuration sets that the agent serves, in its state directory. An agent that starts
-//! without its cluster answers from it. docs/reference/formats.md describes the files.
+//! without its cluster answers from it. clients/spec/formats.md describes the files.
 //!
 //! The agent can run without the copy, so errors are only logged.
 

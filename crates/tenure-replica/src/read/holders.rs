@@ -1,5 +1,5 @@
 //! Who holds a lock. That is the oldest claim, but shared locks and semaphores have several holders. The rules are those of the clients, in
-//! docs/reference/clients.md.
+//! clients/spec/README.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

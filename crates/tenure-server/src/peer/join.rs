@@ -94,7 +94,7 @@ pub(crate) fn check_members(config: &Config, identity: &Identity, start: &Start)
             "{root} belongs to a cluster of only this member (cluster {cluster:016x}), but the flags also list others \
              ({names}). If you restored it, delete it, and restore each member with its --name, \
              --initial-advertise-peer-urls and --initial-cluster. If the others run, move it away, and replace this member \
-             (docs/operations/members.md). If it should run alone, remove the others from --initial-cluster"
+             (docs/operations/cluster.md). If it should run alone, remove the others from --initial-cluster"
         );
     }
     let others = members.iter().filter(|member| member.id != identity.member);

@@ -221,7 +221,7 @@ fn certificates(dir: &Path) -> Vec<String> {
         .collect()
 }
 
-/// While one member restarts, the other two serve. The steps are those of docs/operations/securing.md.
+/// While one member restarts, the other two serve. The steps are those of docs/operations/security.md.
 #[tokio::test]
 async fn a_cluster_moves_from_plain_connections_to_tls_without_an_outage() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -5,7 +5,7 @@ use clap::Args;
 /// Show what is wrong with members, services, jobs, configuration sets and leases
 ///
 /// The console and the agent's metrics show the same problems. The worst come first, with up to 100 of each kind. Each problem disappears
-/// by itself. Warnings on standard error say what could not be checked. docs/reference/problems.md has the rules.
+/// by itself. Warnings on standard error say what could not be checked. docs/reference/events.md has the rules.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

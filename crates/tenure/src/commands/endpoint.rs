@@ -153,7 +153,7 @@ async fn hash_kv(client: &Client, rev: i64, out: &mut Out) -> Result<()> {
         warn_of_mixed(all.iter().filter_map(|one| Some((one.endpoint.as_str(), one.header.as_ref()?))));
     if differ {
         return Err(anyhow::anyhow!(
-            "the data of members differs at the same revision; see docs/operations/damage.md"
+            "the data of members differs at the same revision; see docs/operations/recovery.md"
         ));
     }
     verdict(is_mixed, hashed, answered, all.len())

@@ -102,7 +102,7 @@ fn table(report: &Report, dir: &Path, out: &mut Out) -> Result<()> {
 /// What to do, best option first.
 fn advice(findings: &[Finding]) -> String {
     let put_back = if findings.iter().all(|finding| finding.file == "identity") {
-        "If you have a copy of that file from the\n         last start, put it back (docs/operations/damage.md). Otherwise: if"
+        "If you have a copy of that file from the\n         last start, put it back (docs/operations/recovery.md). Otherwise: if"
     } else {
         "If"
     };

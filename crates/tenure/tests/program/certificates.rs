@@ -41,7 +41,7 @@ impl Shell {
     }
 }
 
-/// The commands are those of docs/operations/securing.md.
+/// The commands are those of docs/operations/security.md.
 #[test]
 fn ten_commands_start_a_secure_cluster_of_three() {
     reserve(Weight::Medium);

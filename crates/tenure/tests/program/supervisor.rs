@@ -1,4 +1,4 @@
-//! How `tenure` runs the commands of users, as docs/guides/commands.md describes it.
+//! How `tenure` runs the commands of users, as docs/guides/locks.md describes it.
 
 mod leftovers;
 mod signals;

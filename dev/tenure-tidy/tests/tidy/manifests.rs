@@ -3,7 +3,7 @@
 use crate::repository::Repository;
 use crate::{Complaints, judge};
 
-/// Allowed dependencies between our crates, as in the table of ARCHITECTURE.md.
+/// Allowed dependencies between our crates. ARCHITECTURE.md shows the main ones.
 const ARROWS: &[(&str, &[&str])] = &[
     ("protobuf-build", &[]),
     ("tenure-state", &[]),
@@ -37,6 +37,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["tenure-agent", "tenure-client", "tenure-reports", "tenure-text", "tenure-x509", "tenure-xds"],
     ),
     ("tenure-bench", &["tenure-client", "tenure-proto", "tenure-text"]),
+    ("tenure-bench-page", &["tenure-bench"]),
     ("tenure-guides", &["tenure-agent", "tenure-client"]),
     ("tenure-sim", &["tenure-replica", "tenure-state"]),
     (

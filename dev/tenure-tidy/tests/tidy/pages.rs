@@ -159,28 +159,21 @@ fn architecture_explains_every_folder_and_crate() {
 }
 
 /// Each English page that has a translation, and that translation.
-const TRANSLATIONS: [(&str, &str); 21] = [
+const TRANSLATIONS: [(&str, &str); 14] = [
     ("README.md", "docs/zh/README.md"),
     ("docs/tutorial.md", "docs/zh/tutorial.md"),
+    ("docs/concepts.md", "docs/zh/concepts.md"),
     ("docs/guides/leases.md", "docs/zh/leases.md"),
-    ("docs/guides/dead-clients.md", "docs/zh/dead-clients.md"),
     ("docs/guides/locks.md", "docs/zh/locks.md"),
     ("docs/guides/services.md", "docs/zh/services.md"),
     ("docs/guides/config-sets.md", "docs/zh/config-sets.md"),
-    ("docs/guides/java.md", "docs/zh/java.md"),
-    ("docs/concepts/leases.md", "docs/zh/concepts/leases.md"),
-    ("docs/concepts/components.md", "docs/zh/concepts/components.md"),
-    ("docs/concepts/locks.md", "docs/zh/concepts/locks.md"),
-    ("docs/operations/install.md", "docs/zh/install.md"),
     ("docs/guides/sessions.md", "docs/zh/sessions.md"),
-    ("docs/guides/go.md", "docs/zh/go.md"),
-    ("docs/guides/go-leases.md", "docs/zh/go-leases.md"),
-    ("docs/guides/go-services.md", "docs/zh/go-services.md"),
-    ("docs/guides/go-web.md", "docs/zh/go-web.md"),
-    ("docs/guides/python.md", "docs/zh/python.md"),
-    ("docs/guides/python-leases.md", "docs/zh/python-leases.md"),
-    ("docs/guides/python-services.md", "docs/zh/python-services.md"),
-    ("docs/guides/python-web.md", "docs/zh/python-web.md"),
+    ("docs/operations/install.md", "docs/zh/install.md"),
+    ("docs/libraries/README.md", "docs/zh/libraries.md"),
+    ("docs/libraries/go.md", "docs/zh/go.md"),
+    ("docs/libraries/python.md", "docs/zh/python.md"),
+    ("docs/libraries/java.md", "docs/zh/java.md"),
+    ("docs/libraries/spring.md", "docs/zh/spring.md"),
 ];
 
 /// The lines of all code blocks, without comments and diagrams, which may be translated.

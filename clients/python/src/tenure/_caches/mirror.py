@@ -1,4 +1,4 @@
-"""A copy of the keys with a prefix, which a watch keeps up to date. See "Caches" in docs/reference/clients.md."""
+"""A copy of the keys with a prefix, which a watch keeps up to date. See "Caches" in clients/spec/README.md."""
 
 import asyncio
 import contextlib

@@ -3,7 +3,7 @@ acknowledged: while it holds this lease, the cluster delays the response to each
 the write.
 
 The cluster waits only for the time that the lease had left at the write. So a renewal counts only once the cache has
-all changes that came before it. See "Strict caches" in docs/reference/clients.md.
+all changes that came before it. See "Strict caches" in clients/spec/README.md.
 """
 
 import asyncio

@@ -1,5 +1,5 @@
 """Recovers a lease that was not renewed in time. That is possible during its grace period: an optional time after
-the TTL in which the cluster still keeps the lease and its keys. See "Grace periods" in docs/reference/clients.md.
+the TTL in which the cluster still keeps the lease and its keys. See "Grace periods" in clients/spec/README.md.
 """
 
 import asyncio

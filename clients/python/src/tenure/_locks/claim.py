@@ -1,6 +1,6 @@
 """Creates a claim, waits until it holds its lock, and deletes it. A claim is one entry in the queue of a lock or an
 election: the key NAME/LEASE. Claims are ordered by their create revisions, which are also the fencing tokens. See
-"Claims" in docs/reference/clients.md.
+"Claims" in clients/spec/README.md.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Reads the queue of a lock. See "Claims" in docs/reference/clients.md."""
+"""Reads the queue of a lock. See "Claims" in clients/spec/README.md."""
 
 import contextlib
 import re

@@ -1,4 +1,4 @@
-"""Writes with an ID, which the cluster applies at most once. See "Retries" in docs/reference/clients.md."""
+"""Writes with an ID, which the cluster applies at most once. See "Retries" in clients/spec/README.md."""
 
 import asyncio
 import contextlib

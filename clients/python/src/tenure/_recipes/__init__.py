@@ -1,1 +1,1 @@
-"""Services, configuration sets and web sessions, in the formats of docs/reference/formats.md."""
+"""Services, configuration sets and web sessions, in the formats of clients/spec/formats.md."""

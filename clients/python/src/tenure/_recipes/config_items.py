@@ -1,4 +1,4 @@
-"""The items of configuration sets: how they are found, merged and overridden. See docs/reference/formats.md.
+"""The items of configuration sets: how they are found, merged and overridden. See clients/spec/formats.md.
 
 `log.level` is the item with this name, or `level` in the object `log`. A set can have both `log` and `log.level`.
 """

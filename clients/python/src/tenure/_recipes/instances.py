@@ -1,4 +1,4 @@
-"""The keys and values of the instances of services. Any etcd client can write them. See docs/reference/formats.md."""
+"""The keys and values of the instances of services. Any etcd client can write them. See clients/spec/formats.md."""
 
 import enum
 import re

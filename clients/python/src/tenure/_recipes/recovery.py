@@ -1,6 +1,6 @@
 """Decides which instances a `Listing` keeps after an outage. Leases can expire during an outage although their
 instances work. Recovery is the time in which they register again. See "Lists of instances" in
-docs/reference/clients.md.
+clients/spec/README.md.
 """
 
 import math

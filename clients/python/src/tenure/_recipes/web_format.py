@@ -1,4 +1,4 @@
-"""The tokens, keys and values of web sessions. See docs/reference/formats.md."""
+"""The tokens, keys and values of web sessions. See clients/spec/formats.md."""
 
 import hashlib
 import json

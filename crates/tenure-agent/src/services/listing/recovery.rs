@@ -1,5 +1,5 @@
 //! Keeps instances in the list of a `Follower` after an outage. Leases can expire during an outage although their instances work.
-//! *Recovery* is the time in which they register again. See "Lists of instances" in docs/reference/clients.md.
+//! *Recovery* is the time in which they register again. See "Lists of instances" in clients/spec/README.md.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! Sends the small calls of a busy connection on a stream of `Calls.Multiplex`, where they share frames and system calls.
 //!
 //! This is only a transport for single attempts: `unary.rs` still has the timeouts, retries and failover. No call waits for a stream. If
-//! none takes it, `CallChannel` sends an ordinary call. docs/reference/multiplexing.md has the rules.
+//! none takes it, `CallChannel` sends an ordinary call. clients/spec/multiplexing.md has the rules.
 
 use std::{fmt, sync::Arc};
 

@@ -10,7 +10,7 @@ import java.util.List;
 import java.util.function.BiConsumer;
 import java.util.function.Predicate;
 
-/** Finds and changes items by their dotted names, as docs/reference/formats.md defines. An empty path means that there is no item. */
+/** Finds and changes items by their dotted names, as clients/spec/formats.md defines. An empty path means that there is no item. */
 final class Items {
     static final int NAME_BYTES_MAX = 256;
 

@@ -54,7 +54,7 @@ final class Layer {
         return new Layer(set, published, keepsOrder, others.collect(Collectors.toList()));
     }
 
-    /** See "Configuration sets" in docs/reference/formats.md. */
+    /** See "Configuration sets" in clients/spec/formats.md. */
     JsonObject toJson() {
         JsonArray list = new JsonArray();
         overrides.forEach(override -> list.add(override.toJson()));

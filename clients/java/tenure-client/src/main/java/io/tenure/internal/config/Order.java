@@ -11,7 +11,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 
-/** Orders the items of sets that keep the order of their file, as docs/reference/formats.md defines. */
+/** Orders the items of sets that keep the order of their file, as clients/spec/formats.md defines. */
 final class Order {
     /** Follows the JSON of such a set. */
     static final String MARK = "\t";

@@ -14,7 +14,7 @@ import java.util.function.Predicate;
 
 /**
  * Keeps instances in the list of a {@link ServiceFollower} after an outage. Leases can expire during an outage although their instances
- * work. Recovery is the time in which they register again. See "Lists of instances" in docs/reference/clients.md.
+ * work. Recovery is the time in which they register again. See "Lists of instances" in clients/spec/README.md.
  */
 final class Recovery {
     /** How often a recovery checks whether its time is over. */

@@ -25,7 +25,7 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
-/** Reads the key of an instance and repairs it, by the rules in docs/reference/formats.md. Its rounds do not overlap. */
+/** Reads the key of an instance and repairs it, by the rules in clients/spec/formats.md. Its rounds do not overlap. */
 final class Registrar {
     /** Decides which process is listed if several are equally healthy. */
     private enum Role {

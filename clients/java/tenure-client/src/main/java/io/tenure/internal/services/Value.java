@@ -21,7 +21,7 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
 
-/** The value of an instance's key, in the formats of docs/reference/formats.md. It does not change after it is decoded. */
+/** The value of an instance's key, in the formats of clients/spec/formats.md. It does not change after it is decoded. */
 final class Value {
     /** Begins the output of a healthy instance with a warning. */
     private static final String WARNING = "[warning]";

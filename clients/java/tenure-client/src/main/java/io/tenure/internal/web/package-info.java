@@ -1,4 +1,4 @@
-/** Web sessions in the format of docs/reference/formats.md. */
+/** Web sessions in the format of clients/spec/formats.md. */
 @NullMarked
 package io.tenure.internal.web;
 
