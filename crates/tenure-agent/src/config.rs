@@ -20,7 +20,7 @@
 //!
 //! ```no_run
 //! # async fn demo() -> Result<(), Box<dyn std::error::Error>> {
-//! use crate::config::ConfigSet;
+//! use tenure_agent::config::ConfigSet;
 //! use tenure_client::{Client, Options};
 //!
 //! let client = Client::new(["127.0.0.1:2379"], Options::default())?;

@@ -9,7 +9,7 @@
 //!
 //! ```no_run
 //! # async fn demo() -> Result<(), Box<dyn std::error::Error>> {
-//! use crate::cron::{Job, Missed, Schedule};
+//! use tenure_agent::cron::{Job, Missed, Schedule};
 //! use tenure_client::{Client, Options};
 //!
 //! let client = Client::new(["127.0.0.1:2379"], Options::default())?;

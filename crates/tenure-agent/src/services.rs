@@ -19,7 +19,7 @@
 //! ```no_run
 //! # async fn demo() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::time::Duration;
-//! use crate::services::{Check, Service, Services};
+//! use tenure_agent::services::{Check, Service, Services};
 //! use tenure_client::{Client, Options};
 //!
 //! let services = Services::new(Client::new(["127.0.0.1:2379"], Options::default())?);
@@ -66,9 +66,8 @@ mod reconcile;
 mod registration;
 mod removal;
 mod rounds;
-mod spec;
-mod stage_cell;
 mod status;
+mod status_cell;
 mod takeover;
 #[doc(hidden)]
 pub mod value;
@@ -83,26 +82,17 @@ use tokio::sync::{Semaphore, oneshot, watch};
 #[doc(hidden)]
 pub use self::{
     changes::{Causes, KeyChanges, Order, Revisions},
+    check::{Action, HttpRequest, Redirects},
     check_state::{CheckState, unpack_checks},
     health::STOPPING,
     instance::{CUT_OFF_MAX, NAME_BYTES_MAX},
     outcome::Outcome,
     registration::Outcomes,
     removal::Why,
-    spec::{Action, HttpRequest, Redirects},
-    stage_cell::{StageCell, StageQueue},
-    status::Stage,
-};
-#[doc(hidden)]
-pub use self::{
-    check_state::CheckStatus,
-    listing::list as list_instances,
-    reach::Reach,
-    reconcile::{StageSink, Start},
-    registration::Handle,
-    removal::Removal,
+    status_cell::{StatusCell, StatusQueue},
 };
 use self::{
+    check::Schedule,
     gate::RenewalGate,
     health::Checks,
     instance::InstanceName,
@@ -111,13 +101,21 @@ use self::{
     plan::RoundState,
     probe::{Defaults, Probe},
     reconcile::Registrar,
-    spec::Schedule,
     value::Value,
+};
+#[doc(hidden)]
+pub use self::{
+    check_state::CheckStatus,
+    listing::list as list_instances,
+    reach::Reach,
+    reconcile::{Start, StatusSink},
+    registration::Handle,
+    removal::Removal,
 };
 
 pub use address::local_address;
 pub use changes::Change;
-pub use check::{Check, Kind, Target};
+pub use check::{Check, CheckError, CheckSpec};
 pub use instance::{Health, Instance, NameError, Record, State, check_name, endpoint};
 #[doc(hidden)]
 pub use instance::{INSTANCES, is_cut_off};
@@ -125,7 +123,6 @@ pub use listing::{Follower, key_ranges};
 pub use node::node_key_ranges;
 pub use outcome::Level;
 pub use registration::Registration;
-pub use spec::{CheckError, CheckSpec};
 pub use status::Status;
 
 /// How many instances read and repair their keys at once. The requests of thousands would time out together, and delay renewals.
@@ -161,7 +158,7 @@ pub struct Service {
     pub tags: Vec<String>,
     /// Free-form metadata for clients.
     pub meta: BTreeMap<String, String>,
-    /// All must pass; [`Services::register_with`] adds more. An instance without checks is healthy while its lease is renewed.
+    /// All must pass. An instance without checks is healthy while its lease is renewed.
     pub checks: Vec<Check>,
     /// How long after a crash the instance counts as healthy. With etcd, it is rounded up to whole seconds.
     pub ttl: Duration,
@@ -270,19 +267,10 @@ impl Services {
     }
 
     /// Registers an instance in the background, even if the cluster is unreachable now. An error means that the arguments are invalid.
-    pub fn register(&self, service: Service) -> Result<Registration, ServiceError> {
-        self.register_with(service, [])
-    }
-
-    /// Like [`Services::register`], with these checks in addition to those of `service`.
-    pub fn register_with(
-        &self,
-        mut service: Service,
-        checks: impl IntoIterator<Item = CheckSpec>,
-    ) -> Result<Registration, ServiceError> {
-        let checks: Vec<_> = service.checks.drain(..).map(CheckSpec::from).chain(checks).collect();
-        let reported = checks.iter().position(CheckSpec::waits_for_reports);
-        let has_two_reports = reported != checks.iter().rposition(CheckSpec::waits_for_reports);
+    pub fn register(&self, mut service: Service) -> Result<Registration, ServiceError> {
+        let checks = std::mem::take(&mut service.checks);
+        let reported = checks.iter().position(Check::waits_for_reports);
+        let has_two_reports = reported != checks.iter().rposition(Check::waits_for_reports);
         // The result of an only check is that of the instance.
         let labels = (checks.len() > 1).then(|| check_state::labels(&service.id(), &checks));
         let prepared = self.prepare(service, checks.into_iter().map(|check| (check, None)))?;
@@ -292,7 +280,7 @@ impl Services {
         let is_stopping = watch::Sender::new(false);
         let start = Start { labels, ..Start::new(is_stopping.subscribe()) };
         let (sender, status) = watch::channel(Status::Registering { error: None });
-        let handle = self.start(prepared, start, StageSink::Library(sender));
+        let handle = self.start(prepared, start, StatusSink::Library(sender));
         Ok(Registration { handle, reported, is_stopping, status })
     }
 
@@ -301,7 +289,7 @@ impl Services {
     pub fn prepare<'a>(
         &self,
         service: Service,
-        checks: impl Iterator<Item = (CheckSpec, Option<&'a Arc<Reach>>)>,
+        checks: impl Iterator<Item = (Check, Option<&'a Arc<Reach>>)>,
     ) -> Result<Prepared, ServiceError> {
         let name = InstanceName::new(&service.name, &service.id())?;
         let supervisor = &self.supervisor;
@@ -316,7 +304,7 @@ impl Services {
     }
 
     #[doc(hidden)]
-    pub fn start(&self, prepared: Prepared, start: Start, stage_sink: StageSink) -> Handle {
+    pub fn start(&self, prepared: Prepared, start: Start, status_sink: StatusSink) -> Handle {
         let Prepared { name, service: Service { address, port, tags, meta, ttl, grace, .. }, probes } =
             prepared;
         let reports: Box<[_]> = probes.iter().map(|_| watch::Sender::new(None)).collect();
@@ -335,7 +323,7 @@ impl Services {
             gate: Arc::new(RenewalGate::new(&checks, start.node_checks.clone())),
             checks,
             node_checks: start.node_checks,
-            stage_sink,
+            status_sink,
             lease: None,
             earlier: start.lease,
             is_restart: start.is_restart,

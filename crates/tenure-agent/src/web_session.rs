@@ -9,8 +9,8 @@
 //! `NS` is the *namespace*, which separates the sessions of applications.
 //!
 //! ```no_run
-//! # async fn demo(client: tenure_client::Client) -> Result<(), crate::web_session::WebSessionError> {
-//! use crate::web_session::{Content, Token, WebSessions};
+//! # async fn demo(client: tenure_client::Client) -> Result<(), tenure_agent::web_session::WebSessionError> {
+//! use tenure_agent::web_session::{Content, Token, WebSessions};
 //!
 //! let sessions = WebSessions::with_namespace(client, "shop")?;
 //! let alice = Content { user: "alice".into(), ..Content::default() };

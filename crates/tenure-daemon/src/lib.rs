@@ -104,7 +104,7 @@ impl Agent {
         tasks.spawn(Arc::clone(&context.leader_poll).run());
         tasks.spawn(Arc::clone(&context.consul_store.watches).end_idle());
         tasks.spawn(Arc::clone(&context.local).note_running());
-        tasks.spawn(Arc::clone(&context.local).follow_stages());
+        tasks.spawn(Arc::clone(&context.local).follow_statuses());
         tasks.spawn(Arc::clone(&context.sessions).keep_evicting());
         tasks.spawn(Arc::clone(&saved_copy).run(was_cut_off));
         tasks.spawn(tasks::own_instances::run(Arc::clone(&context), was_cut_off));

@@ -32,8 +32,8 @@ use std::{
 use futures_util::future::join_all;
 use serde_json::{Map, Value};
 use tenure_agent::services::{
-    CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, Services, Stage,
-    StageCell, StageQueue, StageSink, Start,
+    CheckState, CheckStatus, Handle, Instance, Level, Outcome, Outcomes, Prepared, Services, Start, Status,
+    StatusCell, StatusQueue, StatusSink,
 };
 use tenure_client::{Client, LeaseId};
 use tokio::{
@@ -90,8 +90,8 @@ pub(super) struct Local {
     node_checks: watch::Sender<Vec<CheckState>>,
     /// Says when [`Local::status`] may have changed for any check.
     pub(super) check_changes: watch::Sender<()>,
-    stage_queue: StageQueue,
-    queued_stages: sync::Mutex<mpsc::UnboundedReceiver<Arc<StageCell>>>,
+    status_queue: StatusQueue,
+    queued_statuses: sync::Mutex<mpsc::UnboundedReceiver<Arc<StatusCell>>>,
 }
 
 /// An instance of this agent, under its names in the cluster.
@@ -108,7 +108,7 @@ impl Local {
         settings: &Settings,
         dir: StateDir,
     ) -> Result<Local, StartError> {
-        let (stage_queue, queued_stages) = mpsc::unbounded_channel();
+        let (status_queue, queued_statuses) = mpsc::unbounded_channel();
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
             admission: Admission::new(&services),
@@ -124,8 +124,8 @@ impl Local {
             is_stopping: watch::channel(false).1,
             node_checks: watch::Sender::default(),
             check_changes: watch::Sender::default(),
-            stage_queue,
-            queued_stages: queued_stages.into(),
+            status_queue,
+            queued_statuses: queued_statuses.into(),
         })
     }
 
@@ -167,11 +167,11 @@ impl Local {
     async fn add(self: &Arc<Self>, definition: &Definition, progress: &Progress) -> Result<bool> {
         let key = &*definition.key;
         let is_new = !self.table().entries.contains_key(key);
-        let (stage, lease) = self.replace(definition, progress, false).await?;
+        let (status, lease) = self.replace(definition, progress, false).await?;
         // Files remain valid while permissions change.
-        if let Stage::Retrying { why, reason } = &stage
+        if let Status::Registering { error: Some(why) } = &status
             && definition.source.origin == Origin::Http
-            && let Some(problem) = Problem::of_login(*reason, why)
+            && let Some(problem) = Problem::of_login(why.reason(), why)
         {
             self.remove(key).await?;
             return Err(problem);
@@ -183,7 +183,7 @@ impl Local {
             }
             return Err(problem);
         }
-        Ok(stage.is_registered())
+        Ok(status.is_registered())
     }
 
     /// Replaces the running definition of an instance, and waits briefly for the cluster. The caller holds `lock_id`, and
@@ -193,7 +193,7 @@ impl Local {
         definition: &Definition,
         progress: &Progress,
         is_restart: bool,
-    ) -> Result<(Stage, Option<LeaseId>)> {
+    ) -> Result<(Status, Option<LeaseId>)> {
         let (prepared, start) = self.prepare(definition, progress)?;
         let before = self.current(&definition.key).map(|(old, _)| old.checks).unwrap_or_default();
         let old = {
@@ -213,77 +213,77 @@ impl Local {
             Some((service, old)) => self.leave(&service, old, Some(&definition.instance.service)).await,
             None => {}
         }
-        let stage_cell = self.run(&definition.key, prepared, Start { lease, is_restart, kept, ..start });
+        let status_cell = self.run(&definition.key, prepared, Start { lease, is_restart, kept, ..start });
         if definition.key != NODE {
-            let _ = timeout(CLUSTER_WAIT_MAX, stage_cell.until_started()).await;
+            let _ = timeout(CLUSTER_WAIT_MAX, status_cell.until_started()).await;
         }
-        let stage = stage_cell.stage();
-        if let Stage::Registered { lease: granted } = stage {
+        let status = status_cell.status();
+        if let Status::Registered { lease: granted } = status {
             lease = Some(granted);
         }
-        Ok((stage, lease))
+        Ok((status, lease))
     }
 
-    fn run(&self, key: &str, prepared: Prepared, start: Start) -> Arc<StageCell> {
-        let stage_cell = StageCell::new(key, self.stage_queue.clone());
+    fn run(&self, key: &str, prepared: Prepared, start: Start) -> Arc<StatusCell> {
+        let status_cell = StatusCell::new(key, self.status_queue.clone());
         let handle = match key {
             NODE => Services::monitor(prepared, start, self.node_checks.clone()),
-            _ => self.services.start(prepared, start, StageSink::Agent(Arc::clone(&stage_cell))),
+            _ => self.services.start(prepared, start, StatusSink::Agent(Arc::clone(&status_cell))),
         };
-        self.follow_outcomes(handle.outcomes.clone(), Arc::clone(&stage_cell));
-        let running = Running { handle, stage_cell: Arc::clone(&stage_cell) };
+        self.follow_outcomes(handle.outcomes.clone(), Arc::clone(&status_cell));
+        let running = Running { handle, status_cell: Arc::clone(&status_cell) };
         self.table().entries.get_mut(key).expect("it was just added").task = Task::Running(running);
         self.check_changes.send_replace(());
-        stage_cell
+        status_cell
     }
 
     /// Starts a task that ends with the checks, and at once if there are none.
-    fn follow_outcomes(&self, mut outcomes: Outcomes, stage_cell: Arc<StageCell>) {
+    fn follow_outcomes(&self, mut outcomes: Outcomes, status_cell: Arc<StatusCell>) {
         let check_changes = self.check_changes.clone();
         tokio::spawn(async move {
             while outcomes.changed().await {
                 check_changes.send_replace(());
-                stage_cell.enqueue();
+                status_cell.enqueue();
             }
         });
     }
 
-    /// Saves or removes the instances whose stage or results have changed.
-    pub(super) async fn follow_stages(self: Arc<Self>) {
-        let mut queued = self.queued_stages.lock().await;
-        while let Some(stage_cell) = queued.recv().await {
+    /// Saves or removes the instances whose status or results have changed.
+    pub(super) async fn follow_statuses(self: Arc<Self>) {
+        let mut queued = self.queued_statuses.lock().await;
+        while let Some(status_cell) = queued.recv().await {
             let local = Arc::clone(&self);
             tokio::spawn(async move {
-                if let Err(error) = local.react(&stage_cell).await {
-                    tracing::warn!(%error, id = &*stage_cell.key, "a registration was not saved");
+                if let Err(error) = local.react(&status_cell).await {
+                    tracing::warn!(%error, id = &*status_cell.key, "a registration was not saved");
                 }
             });
         }
     }
 
-    async fn react(&self, stage_cell: &Arc<StageCell>) -> Result<()> {
-        let id = &*stage_cell.key;
+    async fn react(&self, status_cell: &Arc<StatusCell>) -> Result<()> {
+        let id = &*status_cell.key;
         let _guard = self.lock_id(id).await;
-        let stage = stage_cell.take();
-        let is_same = |own: &Running| Arc::ptr_eq(&own.stage_cell, stage_cell);
+        let status = status_cell.take();
+        let is_same = |own: &Running| Arc::ptr_eq(&own.status_cell, status_cell);
         let origin = (self.table().entries.get(id))
             .filter(|entry| entry.running().is_some_and(is_same))
             .map(|entry| entry.source.origin);
         let Some(origin) = origin else { return Ok(()) };
-        match stage {
-            Stage::Registered { lease } => {
+        match status {
+            Status::Registered { lease } => {
                 self.table().logged.clear();
                 return self.save(id, Some(lease)).await;
             }
-            Stage::Starting => {}
-            Stage::Retrying { why, .. } => self.warn(id, why),
-            Stage::Replaced => {
+            Status::Registering { error: None } => {}
+            Status::Registering { error: Some(why) } => self.warn(id, why.to_string()),
+            Status::Replaced => {
                 self.warn(id, "another agent has the same --node, and has registered this ID".to_owned())
             }
             // A declared instance returns when its checks pass.
-            Stage::Dropped if origin == Origin::File => {}
-            Stage::Dropped | Stage::Deregistered => {
-                let why = if stage == Stage::Dropped {
+            Status::Dropped if origin == Origin::File => {}
+            Status::Dropped | Status::Deregistered => {
+                let why = if status == Status::Dropped {
                     "its checks have failed for too long"
                 } else {
                     "it was deregistered"
@@ -380,7 +380,7 @@ impl Local {
         // The list shows another process for an instance that was replaced.
         let has_failed = |one: &Running| {
             (has_node_failed || !one.handle.outcomes.are_healthy())
-                && one.stage_cell.stage() != Stage::Replaced
+                && one.status_cell.status() != Status::Replaced
         };
         let table = self.table();
         let failing = table.instances().filter(|(_, entry)| entry.running().is_some_and(has_failed));
@@ -466,7 +466,7 @@ impl Local {
     pub(super) fn counts(&self) -> (usize, usize) {
         let table = self.table();
         let running = table.instances().filter_map(|(_, entry)| entry.running());
-        (table.instances().count(), running.filter(|one| !one.stage_cell.stage().is_registered()).count())
+        (table.instances().count(), running.filter(|one| !one.status_cell.status().is_registered()).count())
     }
 
     /// Stops all checks and renewals, and leaves the instances in the list. Returns their leases.

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tenure_agent::{
     config::{ConfigError, ConfigSet, Reader},
-    services::{Check, Follower, Kind, Registration, Service, ServiceError, Services, Status},
+    services::{Check, Follower, Registration, Service, ServiceError, Services, Status},
     web_session::{Content, SessionId, Token, WebSessionError, WebSessions},
 };
 use tenure_client::Client;
@@ -73,7 +73,7 @@ impl Recipes {
     }
 
     async fn register(&mut self, name: &str, id: &str) -> Result<(), Failure> {
-        let checks = vec![Check { timeout: REPORT_TIMEOUT, fail: 1, pass: 1, ..Check::new(Kind::Report) }];
+        let checks = vec![Check::reports(REPORT_TIMEOUT)];
         let service =
             Service { id: Some(id.to_owned()), port: Some(80), checks, ..Service::new(name, "127.0.0.1") };
         let registration = self.services.register(service)?;

@@ -1,148 +1,274 @@
-//! The simple public types for health checks. New fields or variants would break users' code, so the crate converts these types to a
-//! [`CheckSpec`], and uses only that.
+//! The model of a check: what it does, how often, and how many results in a row change the health.
+//!
+//! Its fields are private to the crate, so it can grow. A new kind of check needs an [`Action`] with a constructor here, and a probe that
+//! runs it. `notation.rs` and the daemon's `local/check.rs` read checks from text and from Consul's format.
 
-use std::{str::FromStr, time::Duration};
+mod destination;
 
-use super::spec::{Action, CheckError, CheckSpec, Destination, Schedule};
+use std::{sync::Arc, time::Duration};
 
-const HTTPS: &str = "https://";
+use bytes::Bytes;
+use hyper::{
+    HeaderMap, Method,
+    header::{HeaderName, HeaderValue},
+};
+use tenure_client::Tls;
 
-/// A check with the common options. [`CheckSpec`] has more.
-#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) use self::destination::{Destination, Server};
+use super::reach::Reach;
+
+/// A health check of a [`Service`](super::Service). It also parses texts such as `http=/health,every=5s`.
+///
+/// ```
+/// # use std::time::Duration;
+/// # use tenure_agent::services::Check;
+/// let check = Check::https(":8443/health")?
+///     .method("POST".parse()?)
+///     .header("x-probe".parse()?, "1".parse()?)
+///     .every(Duration::from_secs(2));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug, Clone)]
+#[must_use = "a check does nothing until its service is registered"]
 pub struct Check {
-    pub kind: Kind,
-    /// The pause between two checks. The first check runs at once, and the second after a random part of this time, so that services that
-    /// started together are not checked together.
-    pub every: Duration,
-    /// A check without a result after this time has failed. For reports, this is the longest time between two of them.
-    pub timeout: Duration,
-    /// This many failures in a row make a healthy instance critical.
-    pub fail: u32,
-    /// This many successes in a row make a critical instance healthy.
-    pub pass: u32,
-    /// An instance whose check has failed for this time leaves the list. It returns when its checks pass.
-    pub drop_after: Option<Duration>,
+    #[doc(hidden)]
+    pub action: Action,
+    #[doc(hidden)]
+    pub schedule: Schedule,
+    /// `None` for the settings of [`Services`](super::Services).
+    pub(super) tls: Option<Tls>,
 }
 
-/// How a [`Check`] tests the health of an instance.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Kind {
-    /// A GET request must return a status from 200 to 299.
-    Http(Target),
-    /// The port must accept a connection.
-    Tcp(Target),
-    /// The standard health service, `grpc.health.v1`, must report SERVING. The path is the name of a gRPC service, or empty for the server.
-    Grpc(Target),
-    /// A shell command must exit with code 0.
+/// Another name for [`Check`].
+pub type CheckSpec = Check;
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Action {
+    Http(Destination, Box<HttpRequest>),
+    Tcp(Destination),
+    Grpc(Destination),
     Command(String),
-    /// The service reports its health itself; see [`Registration::report`](super::Registration::report).
     Report,
 }
 
-/// Where to check. What is missing is taken from the service.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Target {
-    /// As in a URL, `https://` and `user:password@` may precede the host, which may then be empty.
-    pub host: Option<String>,
-    pub port: Option<u16>,
-    /// Without the first slash, and with the query.
-    pub path: String,
+/// What an HTTP check sends.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct HttpRequest {
+    pub method: Method,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+    /// `None` if a redirect is a failure.
+    pub redirects: Option<Redirects>,
 }
 
-impl Check {
-    /// Creates a check that runs every 10 s, with a timeout of 5 s. Three failures make the instance critical, and one success makes it
-    /// healthy.
-    pub fn new(kind: Kind) -> Check {
-        Check::with(kind, Schedule::DEFAULT)
-    }
-
-    fn with(kind: Kind, Schedule { every, timeout, fail, pass, drop_after, .. }: Schedule) -> Check {
-        Check { kind, every, timeout, fail, pass, drop_after }
-    }
-
-    /// Creates an HTTP check. `target` is `/path`, `:port/path`, `host:port/path` or a URL. For `https://`, see
-    /// [`Services::check_tls`](super::Services::check_tls). A user and a password in the URL are sent with basic authentication.
-    pub fn http(target: &str) -> Result<Check, CheckError> {
-        Ok(Check::new(Kind::Http(pack(Destination::http(target)?))))
-    }
-
-    /// Like [`Check::http`] with TLS, unless the target starts with `http://`.
-    pub fn https(target: &str) -> Result<Check, CheckError> {
-        Ok(Check::new(Kind::Http(pack(Destination::https(target)?))))
-    }
-
-    /// Creates a TCP check. `target` is `:port`, `host:port`, or empty for the port of the service.
-    pub fn tcp(target: &str) -> Result<Check, CheckError> {
-        Ok(Check::new(Kind::Tcp(pack(Destination::tcp(target)?))))
-    }
-
-    /// Creates a gRPC check. `target` is empty for the whole server, or names a gRPC service: `orders.v1.Orders` or
-    /// `:port/orders.v1.Orders`. With TLS, it is `https://host:port/orders.v1.Orders`.
-    pub fn grpc(target: &str) -> Result<Check, CheckError> {
-        Ok(Check::new(Kind::Grpc(pack(Destination::grpc(target)?))))
-    }
-
-    /// Creates a check that runs a shell command, which must exit with code 0.
-    pub fn command(command: impl Into<String>) -> Check {
-        Check::new(Kind::Command(command.into()))
-    }
-
-    /// The service must report at least this often that it is healthy. Each report counts at once.
-    pub fn reports(at_least_every: Duration) -> Check {
-        Check::with(Kind::Report, CheckSpec::reports(at_least_every).schedule)
-    }
+/// How an HTTP check follows redirects.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Redirects {
+    /// Where they may lead, besides the host of the check. The author of a check may be trusted, but a response never is.
+    pub reach: Arc<Reach>,
+    /// The name that all certificates must have. By default, each must have the name of its host.
+    pub server_name: Option<String>,
 }
 
-impl From<Check> for CheckSpec {
-    fn from(Check { kind, every, timeout, fail, pass, drop_after }: Check) -> CheckSpec {
-        let action = match kind {
-            Kind::Http(target) => Action::Http(unpack(target), Box::default()),
-            Kind::Tcp(target) => Action::Tcp(Destination { uses_tls: false, ..unpack(target) }),
-            Kind::Grpc(target) => Action::Grpc(unpack(target)),
-            Kind::Command(command) => Action::Command(command),
-            Kind::Report => Action::Report,
-        };
-        CheckSpec {
-            action,
-            schedule: Schedule { every, timeout, fail, pass, drop_after, ..Schedule::DEFAULT },
-            tls: None,
+/// When a check runs, and how its results count. The setters of [`Check`] explain the fields.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Schedule {
+    #[doc(hidden)]
+    pub every: Duration,
+    #[doc(hidden)]
+    pub timeout: Duration,
+    pub(crate) fail: u32,
+    /// This many failures in a row are a warning, until they reach `fail`.
+    #[doc(hidden)]
+    pub warn: u32,
+    pub(super) pass: u32,
+    #[doc(hidden)]
+    pub drop_after: Option<Duration>,
+    /// The age of the report that a check continues with. It counts toward the first TTL.
+    #[doc(hidden)]
+    pub report_age: Duration,
+    /// It can only lower the limit that all outputs have.
+    #[doc(hidden)]
+    pub output_bytes_max: u16,
+    /// Set for a check in Consul's format. Exit code 1 and HTTP status 429 are then warnings. The first result and the timeout of a
+    /// command count without the thresholds.
+    #[doc(hidden)]
+    pub has_consul_rules: bool,
+}
+
+impl Action {
+    /// In Consul's words.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Action::Http(..) => "http",
+            Action::Tcp(_) => "tcp",
+            Action::Grpc(_) => "grpc",
+            Action::Command(_) => "script",
+            Action::Report => "ttl",
         }
     }
 }
 
-impl FromStr for Check {
-    type Err = String;
+/// The error for an invalid health check.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CheckError {
+    /// The address or URL cannot be parsed.
+    #[error("invalid target {target:?}: {why}")]
+    Target { target: String, why: &'static str },
+    /// Neither the check nor its service has a port.
+    #[error("the check needs a port, because the service has none")]
+    NoPort,
+    /// The interval, the timeout or a threshold is zero.
+    #[error("a time between two checks, a timeout and thresholds must be more than 0")]
+    Zero,
+    /// The instance has more than one check that waits for reports.
+    #[error("a service can have only one check that waits for reports")]
+    TwoReports,
+}
 
-    fn from_str(text: &str) -> Result<Check, String> {
-        // If the notation gains a kind or an option that `Check` lacks, it must be an error here.
-        let CheckSpec { action, schedule, tls: _ } = text.parse()?;
-        let kind = match action {
-            Action::Http(destination, _) => Kind::Http(pack(destination)),
-            Action::Tcp(destination) => Kind::Tcp(pack(destination)),
-            Action::Grpc(destination) => Kind::Grpc(pack(destination)),
-            Action::Command(command) => Kind::Command(command),
-            Action::Report => Kind::Report,
-        };
-        Ok(Check::with(kind, schedule))
+impl Check {
+    fn new(action: Action) -> Check {
+        Check { action, schedule: Schedule::DEFAULT, tls: None }
+    }
+
+    /// A request must return a status from 200 to 299. `target` is `/path`, `:port/path`, `host:port/path` or a URL. What
+    /// is missing is taken from the service. A user and a password in the URL are sent with basic authentication.
+    pub fn http(target: &str) -> Result<Check, CheckError> {
+        Ok(Check::new(Action::Http(Destination::http(target)?, Box::default())))
+    }
+
+    /// Like [`Check::http`] with TLS, unless the target starts with `http://`.
+    pub fn https(target: &str) -> Result<Check, CheckError> {
+        Ok(Check::new(Action::Http(Destination::https(target)?, Box::default())))
+    }
+
+    /// The port must accept a connection. `target` is `:port`, `host:port`, or empty for the port of the service.
+    pub fn tcp(target: &str) -> Result<Check, CheckError> {
+        Ok(Check::new(Action::Tcp(Destination::tcp(target)?)))
+    }
+
+    /// Like [`Check::tcp`], and a TLS handshake must succeed.
+    pub fn tcp_with_tls(target: &str) -> Result<Check, CheckError> {
+        Ok(Check::new(Action::Tcp(Destination { uses_tls: true, ..Destination::tcp(target)? })))
+    }
+
+    /// `grpc.health.v1` must report SERVING. `target` is empty for the whole server, or names a gRPC service: `orders.v1.Orders` or
+    /// `:port/orders.v1.Orders`.
+    pub fn grpc(target: &str) -> Result<Check, CheckError> {
+        Ok(Check::new(Action::Grpc(Destination::grpc(target)?)))
+    }
+
+    /// Like [`Check::grpc`] with TLS. The target is `host:port/service`, and each part is optional. A host has the default port 443.
+    pub fn grpc_with_tls(target: &str) -> Result<Check, CheckError> {
+        Ok(Check::new(Action::Grpc(Destination::grpc_with_tls(target)?)))
+    }
+
+    /// A shell command must exit with code 0.
+    pub fn command(command: impl Into<String>) -> Check {
+        Check::new(Action::Command(command.into()))
+    }
+
+    /// The service must [report](super::Registration::report) at least this often that it is healthy. Each report counts at once.
+    pub fn reports(at_least_every: Duration) -> Check {
+        Check::new(Action::Report).timeout(at_least_every).fail(1)
+    }
+
+    /// The pause between two checks; 10 s by default. The first check runs at once, and the second after a random part of the pause, so
+    /// that services that started together are not checked together.
+    pub fn every(mut self, pause: Duration) -> Check {
+        self.schedule.every = pause;
+        self
+    }
+
+    /// A check without a result after this time has failed; 5 s by default.
+    pub fn timeout(mut self, timeout: Duration) -> Check {
+        self.schedule.timeout = timeout;
+        self
+    }
+
+    /// This many failures in a row make a healthy instance critical; 3 by default.
+    pub fn fail(mut self, count: u32) -> Check {
+        self.schedule.fail = count;
+        self
+    }
+
+    /// This many successes in a row make a critical instance healthy; 1 by default.
+    pub fn pass(mut self, count: u32) -> Check {
+        self.schedule.pass = count;
+        self
+    }
+
+    /// An instance whose check has failed for this time leaves the list until its checks pass. By default, it stays.
+    pub fn drop_after(mut self, time: Duration) -> Check {
+        self.schedule.drop_after = Some(time);
+        self
+    }
+
+    /// The settings if this check uses TLS, instead of those of [`Services::check_tls`](super::Services::check_tls).
+    pub fn tls(self, tls: Tls) -> Check {
+        Check { tls: Some(tls), ..self }
+    }
+
+    /// The method of an HTTP check; GET by default. Other kinds ignore it.
+    pub fn method(self, method: Method) -> Check {
+        self.request(|request| request.method = method)
+    }
+
+    /// Adds a header to an HTTP check. It replaces a default header such as `Host`. Other kinds ignore it.
+    pub fn header(self, name: HeaderName, value: HeaderValue) -> Check {
+        self.request(|request| _ = request.headers.append(name, value))
+    }
+
+    /// The body of the request of an HTTP check. Other kinds ignore it.
+    pub fn body(self, body: impl Into<Bytes>) -> Check {
+        self.request(|request| request.body = body.into())
+    }
+
+    #[doc(hidden)]
+    pub fn request(mut self, change: impl FnOnce(&mut HttpRequest)) -> Check {
+        if let Action::Http(_, request) = &mut self.action {
+            change(request);
+        }
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn waits_for_reports(&self) -> bool {
+        matches!(self.action, Action::Report)
     }
 }
 
-/// A [`Target`] has no fields for TLS and the login, so its host begins with them.
-fn pack(Destination { uses_tls, login, host, port, path }: Destination) -> Target {
-    let scheme = if uses_tls { HTTPS } else { "" };
-    let login = login.map(|login| login + "@").unwrap_or_default();
-    Target { host: Some(format!("{scheme}{login}{host}")).filter(|host| !host.is_empty()), port, path }
-}
+impl Schedule {
+    pub(super) const DEFAULT: Schedule = Schedule {
+        every: Duration::from_secs(10),
+        timeout: Duration::from_secs(5),
+        fail: 3,
+        warn: u32::MAX,
+        pass: 1,
+        drop_after: None,
+        report_age: Duration::ZERO,
+        output_bytes_max: u16::MAX,
+        has_consul_rules: false,
+    };
 
-fn unpack(Target { host, port, path }: Target) -> Destination {
-    let text = host.unwrap_or_default();
-    let (login, host) = Destination::split_login(text.strip_prefix(HTTPS).unwrap_or(&text));
-    Destination { uses_tls: text.starts_with(HTTPS), login, host: host.to_owned(), port, path }
+    pub(super) fn validate(&self) -> Result<(), CheckError> {
+        let is_zero = self.every.is_zero() || self.timeout.is_zero() || self.fail == 0 || self.pass == 0;
+        if is_zero { Err(CheckError::Zero) } else { Ok(()) }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn destination(check: Result<Check, CheckError>) -> Destination {
+        match check.expect("valid").action {
+            Action::Http(destination, _) | Action::Tcp(destination) | Action::Grpc(destination) => {
+                destination
+            }
+            other => panic!("{other:?}"),
+        }
+    }
 
     #[test]
     fn targets_are_read_as_people_write_them() {
@@ -160,14 +286,13 @@ mod tests {
             ("https://:8443/", "10.0.0.7:8443", ""),
             ("", "10.0.0.7:8080", ""),
         ] {
-            let Kind::Http(target) = Check::http(text).expect(text).kind else { panic!("not HTTP") };
-            let target = unpack(target);
+            let target = destination(Check::http(text));
             let found = target.server("10.0.0.7", Some(8080)).map(|server| server.endpoint());
             assert_eq!((found.as_deref(), target.path.as_str()), (Ok(endpoint), path), "{text}");
         }
-        let grpc = |text: &str| match Check::grpc(text).expect(text).kind {
-            Kind::Grpc(Target { port, path, .. }) => (port, path),
-            other => panic!("{other:?}"),
+        let grpc = |text: &str| {
+            let Destination { port, path, .. } = destination(Check::grpc(text));
+            (port, path)
         };
         assert_eq!(grpc("orders.v1.Orders"), (None, "orders.v1.Orders".to_owned()));
         assert_eq!(grpc(":90/orders.v1.Orders"), (Some(90), "orders.v1.Orders".to_owned()));
@@ -182,22 +307,20 @@ mod tests {
         assert!(said(Check::tcp("localhost:http")).contains("from 1 to 65535"));
         assert!(said(Check::tcp("http://localhost:80")).contains("does not belong"));
         assert!(said(Check::tcp(":80/a")).contains("without a path"));
-        assert_eq!(unpack(Target::default()).server("10.0.0.7", None), Err(CheckError::NoPort));
+        assert_eq!(destination(Check::tcp("")).server("10.0.0.7", None), Err(CheckError::NoPort));
     }
 
     #[test]
-    fn tls_and_the_login_in_a_public_host_keep_their_meaning() {
-        for (check, host, uses_tls, login) in [
-            (Check::http("http://db/"), Some("db"), false, None),
-            (Check::http("/a"), None, false, None),
-            (Check::https("/a"), Some("https://"), true, None),
-            (Check::https("http://me@db/"), Some("me@db"), false, Some("me:")),
-            (Check::http("https://me:p%40@s@db/"), Some("https://me:p%40@s@db"), true, Some("me:p@@s")),
-            (Check::http("http://@db/"), Some("@db"), false, None),
+    fn a_target_can_have_tls_and_a_login() {
+        for (check, uses_tls, login) in [
+            (Check::http("http://db/"), false, None),
+            (Check::http("/a"), false, None),
+            (Check::https("/a"), true, None),
+            (Check::https("http://me@db/"), false, Some("me:")),
+            (Check::http("https://me:p%40@s@db/"), true, Some("me:p@@s")),
+            (Check::http("http://@db/"), false, None),
         ] {
-            let Kind::Http(target) = check.unwrap().kind else { panic!("not HTTP") };
-            assert_eq!(target.host.as_deref(), host);
-            let server = unpack(target).server("db", Some(80)).unwrap();
+            let server = destination(check).server("db", Some(80)).unwrap();
             assert_eq!(
                 (&*server.host, server.uses_tls, server.login),
                 ("db", uses_tls, login.map(Vec::from))

@@ -6,10 +6,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
+    check::Check,
     health::{Phase, Verdict},
     instance::shorten_to,
     outcome::{Level, Outcome},
-    spec::CheckSpec,
 };
 
 /// How much of the notes and the output of a node's check is copied. Each of thousands of instances can have a copy.
@@ -106,8 +106,8 @@ impl CheckState {
 }
 
 /// How the checks of a library's instance are listed, apart from their results. Their targets can contain passwords, so they are numbered.
-pub(super) fn labels(instance_id: &str, checks: &[CheckSpec]) -> Vec<CheckState> {
-    let label = |(number, check): (usize, &CheckSpec)| CheckState {
+pub(super) fn labels(instance_id: &str, checks: &[Check]) -> Vec<CheckState> {
+    let label = |(number, check): (usize, &Check)| CheckState {
         id: format!("service:{instance_id}:{number}").into(),
         name: format!("Check {number} ({})", check.action.kind()).into(),
         kind: check.action.kind().into(),

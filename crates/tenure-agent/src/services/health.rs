@@ -17,9 +17,9 @@ use tokio::{
 };
 
 use super::{
+    check::Schedule,
     outcome::{Level, Outcome},
     probe::Probe,
-    spec::Schedule,
 };
 
 /// The output of a critical instance that is shutting down.

@@ -2,21 +2,21 @@
 
 use std::{str::FromStr, time::Duration};
 
-use super::spec::{CheckError, CheckSpec, Schedule};
+use super::check::{Check, CheckError, Schedule};
 
 const KINDS: &str = "use http=/PATH, tcp, grpc or command=TEXT";
 const OPTIONS: &str = "the options are every, timeout, fail, pass and drop_after";
 const NAMES: [&str; 8] = ["every", "interval", "timeout", "fail", "fall", "pass", "rise", "drop_after"];
 
-impl FromStr for CheckSpec {
+impl FromStr for Check {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<CheckSpec, String> {
+    fn from_str(text: &str) -> Result<Check, String> {
         parse(text)
     }
 }
 
-fn parse(text: &str) -> Result<CheckSpec, String> {
+fn parse(text: &str) -> Result<Check, String> {
     let text = text.trim();
     let end = text.find(|one: char| !one.is_ascii_alphabetic()).unwrap_or(text.len());
     let (kind, rest) = text.split_at(end);
@@ -37,11 +37,11 @@ fn parse(text: &str) -> Result<CheckSpec, String> {
     };
     let mut check = match kind.as_str() {
         _ if is_command && target.is_empty() => return Err("the command is missing: command=TEXT".into()),
-        _ if is_command => CheckSpec::command(target),
-        "https" => CheckSpec::https(target).map_err(invalid)?,
-        "http" => CheckSpec::http(target).map_err(invalid)?,
-        "tcp" => CheckSpec::tcp(target).map_err(invalid)?,
-        "grpc" => CheckSpec::grpc(target).map_err(invalid)?,
+        _ if is_command => Check::command(target),
+        "https" => Check::https(target).map_err(invalid)?,
+        "http" => Check::http(target).map_err(invalid)?,
+        "tcp" => Check::tcp(target).map_err(invalid)?,
+        "grpc" => Check::grpc(target).map_err(invalid)?,
         "report" | "reports" | "ttl" => {
             return Err(format!(
                 "only Rust programs can report their own health, and others through `tenure agent`; {KINDS}"
@@ -118,36 +118,38 @@ fn set(schedule: &mut Schedule, name: &str, value: &str) -> Result<(), String> {
 mod tests {
     use std::time::Duration;
 
-    use crate::services::{Check, Kind};
+    use crate::services::check::{Action, Check, Schedule};
 
-    fn parse(text: &str) -> Result<Check, String> {
-        text.parse()
+    fn parts(check: Check) -> (Action, Schedule) {
+        (check.action, check.schedule)
+    }
+
+    fn parse(text: &str) -> Result<(Action, Schedule), String> {
+        text.parse().map(parts)
     }
 
     #[test]
     fn checks_are_read_in_all_common_spellings() {
         let health = Check::http("/health").expect("valid");
         for text in ["http=/health", "HTTP=/health", "http:/health", "http /health", " http=/health "] {
-            assert_eq!(parse(text).as_ref(), Ok(&health), "{text}");
+            assert_eq!(parse(text), Ok(parts(health.clone())), "{text}");
         }
         let local = Check::http("http://localhost:80/a").expect("valid");
         for text in ["http://localhost:80/a", "http=http://localhost:80/a", "http=localhost:80/a"] {
-            assert_eq!(parse(text).as_ref(), Ok(&local), "{text}");
+            assert_eq!(parse(text), Ok(parts(local.clone())), "{text}");
         }
         let tcp = Check::tcp(":5432").expect("valid");
         for text in ["tcp=:5432", "tcp=5432", "tcp:5432"] {
-            assert_eq!(parse(text).as_ref(), Ok(&tcp), "{text}");
+            assert_eq!(parse(text), Ok(parts(tcp.clone())), "{text}");
         }
-        assert_eq!(parse("tcp"), Ok(Check::tcp("").expect("valid")));
-        assert_eq!(parse("grpc=a.B"), Ok(Check::grpc("a.B").expect("valid")));
+        assert_eq!(parse("tcp"), Ok(parts(Check::tcp("").expect("valid"))));
+        assert_eq!(parse("grpc=a.B"), Ok(parts(Check::grpc("a.B").expect("valid"))));
 
         let second = Duration::from_secs(1);
         let all = "http=/health, every=2s,timeout=1s,fail=4,pass=5,drop-after=1m";
-        let every = 2 * second;
-        let timeout = second;
-        let drop_after = Some(60 * second);
-        assert_eq!(parse(all), Ok(Check { every, timeout, fail: 4, pass: 5, drop_after, ..health }));
-        assert_eq!(parse("tcp,interval=2").expect("valid").every, 2 * second);
+        let expected = health.every(2 * second).timeout(second).fail(4).pass(5).drop_after(60 * second);
+        assert_eq!(parse(all), Ok(parts(expected)));
+        assert_eq!(parse("tcp,interval=2").expect("valid").1.every, 2 * second);
     }
 
     #[test]
@@ -156,8 +158,8 @@ mod tests {
             ["/a,b", "/a,b=1", "/?a=1,all=2,", "https://me:a,pass=1@[::1]/", "/?a,timeout=5#", "/?a,fail=1&b"]
         {
             let check = Check::http(url).expect(url);
-            assert_eq!(parse(&format!("http={url}")).as_ref(), Ok(&check));
-            assert_eq!(parse(&format!("http={url},fail=7")), Ok(Check { fail: 7, ..check }));
+            assert_eq!(parse(&format!("http={url}")), Ok(parts(check.clone())));
+            assert_eq!(parse(&format!("http={url},fail=7")), Ok(parts(check.fail(7))));
         }
         assert_eq!(parse("https=:8443/a"), parse("https://:8443/a"));
     }
@@ -169,8 +171,12 @@ mod tests {
             ("cmd=echo a,b", "echo a,b", 10),
             ("exec=sh -c 'a=1,--b=2'", "sh -c 'a=1,--b=2'", 10),
         ] {
-            let check = parse(text).expect(text);
-            assert_eq!((check.kind, check.every.as_secs()), (Kind::Command(command.into()), every), "{text}");
+            let (action, schedule) = parse(text).expect(text);
+            assert_eq!(
+                (action, schedule.every.as_secs()),
+                (Action::Command(command.into()), every),
+                "{text}"
+            );
         }
     }
 

@@ -10,7 +10,7 @@ use super::{
     health::{Phase, Verdict},
     lease::End,
     outcome::Outcome,
-    status::Stage,
+    status::Status,
     takeover::{Rival, Role},
 };
 
@@ -32,7 +32,7 @@ pub(super) struct Found {
 pub(super) struct RoundState {
     role: Role,
     /// What was reported last.
-    pub(super) stage: Stage,
+    pub(super) status: Status,
     /// The last lease that was attached to the key, or may have been.
     pub(super) attached: Option<LeaseId>,
     /// The revision of the last write that is known to have succeeded.
@@ -50,8 +50,8 @@ pub(super) struct Plan {
 pub(super) enum Step {
     /// List the instance.
     Write(Entry),
-    /// Leave the key to another process, and report this stage.
-    StandBy(Stage),
+    /// Leave the key to another process, and report this status.
+    StandBy(Status),
     /// Take the instance off the list, because its checks have failed for too long.
     Leave { deletes_key: bool },
 }
@@ -89,10 +89,10 @@ pub(super) fn plan(found: &Found, round_state: &mut RoundState, verdict: Verdict
     Plan { step, withdraws_on_error: found.reads_healthy && !is_healthy && rival.is_none() }
 }
 
-fn waiting(role: Role, rival: Rival) -> Stage {
+fn waiting(role: Role, rival: Rival) -> Status {
     match rival.is_healthy && role == Role::StandIn {
-        true => Stage::Replaced,
-        false => Stage::problem("another process is listed with this ID, and this one is not healthy"),
+        true => Status::Replaced,
+        false => Status::problem("another process is listed with this ID, and this one is not healthy"),
     }
 }
 
@@ -106,21 +106,21 @@ fn entry(found: &Found, round_state: &mut RoundState, verdict: Verdict) -> Entry
     let is_stand_in = round_state.role == Role::StandIn;
     Entry {
         is_stand_in,
-        damage: (!is_own && round_state.stage.is_registered()).then_some(damage),
+        damage: (!is_own && round_state.status.is_registered()).then_some(damage),
         replaces: found.lease.filter(|_| verdict.phase.is_healthy() && !is_stand_in),
         outcome: verdict.into_outcome(),
     }
 }
 
 impl RoundState {
-    /// Notes the revision of the cluster, and how the lease has ended, if it has. Returns the stage to report.
-    pub(super) fn after_read(&mut self, revision: i64, end: Option<End>) -> Option<Stage> {
+    /// Notes the revision of the cluster, and how the lease has ended, if it has. Returns the status to report.
+    pub(super) fn after_read(&mut self, revision: i64, end: Option<End>) -> Option<Status> {
         let has_lost_data = revision < self.written;
         self.written = self.written.min(revision);
         match end? {
-            End::Deregistered if has_lost_data => Some(Stage::problem("the cluster has lost its lease")),
-            End::Deregistered => Some(Stage::Deregistered),
-            End::Lost(why) => Some(Stage::problem(why)),
+            End::Deregistered if has_lost_data => Some(Status::problem("the cluster has lost its lease")),
+            End::Deregistered => Some(Status::Deregistered),
+            End::Lost(why) => Some(Status::problem(why)),
             End::Replaced => {
                 self.role = Role::StandIn;
                 None
@@ -133,10 +133,10 @@ impl RoundState {
         self.role = self.role.listed();
     }
 
-    /// The stage to report after a round has failed. An outage alone does not change it, because the instance may still be listed.
-    pub(super) fn after_error(&self, error: &ClientError, is_lease_lost: bool) -> Option<Stage> {
-        let is_registering = matches!(self.stage, Stage::Starting | Stage::Retrying { .. });
-        (is_registering || is_lease_lost || !error.is_transient()).then(|| Stage::failed(error))
+    /// The status to report after a round has failed. An outage alone does not change it, because the instance may still be listed.
+    pub(super) fn after_error(&self, error: &ClientError, is_lease_lost: bool) -> Option<Status> {
+        let is_registering = matches!(self.status, Status::Registering { .. });
+        (is_registering || is_lease_lost || !error.is_transient()).then(|| Status::failed(error))
     }
 
     /// Whether another process has written the key. No process stands behind a key without a lease. A key from before the last write has

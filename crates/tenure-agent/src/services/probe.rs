@@ -14,9 +14,9 @@ use tenure_client::Tls;
 use tokio::net::{TcpStream, lookup_host};
 
 use super::{
+    check::{Action, Check, CheckError, Destination, HttpRequest, Redirects, Server},
     outcome::{Level, Outcome},
     reach::Reach,
-    spec::{Action, CheckError, CheckSpec, Destination, HttpRequest, Redirects, Server},
 };
 
 /// What all checks of an instance have in common.
@@ -66,7 +66,7 @@ pub(super) enum Probe {
 
 impl Probe {
     /// `None` for reports, which need no probe.
-    pub(super) fn new(spec: CheckSpec, defaults: &Defaults) -> Result<Option<Probe>, CheckError> {
+    pub(super) fn new(spec: Check, defaults: &Defaults) -> Result<Option<Probe>, CheckError> {
         let tls = spec.tls.unwrap_or_else(|| defaults.tls.clone()).with_cbc_ciphers();
         let has_consul_rules = spec.schedule.has_consul_rules;
         let options = Box::new(ProbeOptions { tls, reach: defaults.reach.cloned(), has_consul_rules });

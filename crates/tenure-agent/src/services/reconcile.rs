@@ -12,7 +12,7 @@ use tenure_client::{
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use super::stage_cell::StageCell;
+use super::status_cell::StatusCell;
 use super::{
     check_state::{self, CheckState},
     gate::RenewalGate,
@@ -24,7 +24,7 @@ use super::{
     outcome::{Level, Outcome},
     plan::{Entry, Found, Plan, RoundState, Step, plan},
     rounds::{self, Next, Rounds},
-    status::{Stage, Status},
+    status::Status,
     value::Value,
 };
 
@@ -43,7 +43,7 @@ pub(super) struct Registrar {
     pub(super) gate: Arc<RenewalGate>,
     /// See [`Start`].
     pub(super) node_checks: Option<watch::Receiver<Vec<CheckState>>>,
-    pub(super) stage_sink: StageSink,
+    pub(super) status_sink: StatusSink,
     /// The lease is also kept while the instance is not listed, because a deregistration arrives as its end.
     pub(super) lease: Option<Lease>,
     /// See [`Start`]. The lease is removed once it was resumed.
@@ -86,17 +86,17 @@ impl Start {
     }
 }
 
-/// Where a registration reports its stage: to a user of the library, or to the agent.
-pub enum StageSink {
+/// Where a registration reports its status: to a user of the library, or to the agent.
+pub enum StatusSink {
     Library(watch::Sender<Status>),
-    Agent(Arc<StageCell>),
+    Agent(Arc<StatusCell>),
 }
 
-impl StageSink {
-    fn report_stage(&self, stage: Stage) {
+impl StatusSink {
+    fn report_status(&self, status: Status) {
         match self {
-            StageSink::Library(sender) => _ = sender.send_replace(stage.into()),
-            StageSink::Agent(stage_cell) => stage_cell.set(stage),
+            StatusSink::Library(sender) => _ = sender.send_replace(status),
+            StatusSink::Agent(status_cell) => status_cell.set(status),
         }
     }
 }
@@ -106,8 +106,8 @@ impl Rounds for Registrar {
         self.repair().await.unwrap_or_else(|error| {
             tracing::debug!(instance = %self.name, %error, "the registration is retried");
             let is_lease_lost = self.lease.as_ref().is_some_and(Lease::is_lost);
-            if let Some(stage) = self.round_state.after_error(&error, is_lease_lost) {
-                self.report_stage(stage);
+            if let Some(status) = self.round_state.after_error(&error, is_lease_lost) {
+                self.report_status(status);
             }
             Next::AfterPause
         })
@@ -164,10 +164,10 @@ impl Registrar {
         let mut key = response.kvs.pop().unwrap_or_default();
         self.fail_before_resuming(&mut key).await?;
         let end = self.end_of_lease(&key).await?;
-        if let Some(stage) = self.round_state.after_read(response.header.unwrap_or_default().revision, end) {
-            self.report_stage(stage);
+        if let Some(status) = self.round_state.after_read(response.header.unwrap_or_default().revision, end) {
+            self.report_status(status);
         }
-        if self.round_state.stage == Stage::Deregistered {
+        if self.round_state.status == Status::Deregistered {
             return Ok(Next::Never);
         }
         let found = self.examine(&key).await?;
@@ -176,7 +176,7 @@ impl Registrar {
         let Plan { step, withdraws_on_error } = plan(&found, &mut self.round_state, verdict);
         let next = match step {
             Step::Write(entry) => self.write(&key, entry).await,
-            Step::StandBy(stage) => Ok(self.stand_by(stage).await),
+            Step::StandBy(status) => Ok(self.stand_by(status).await),
             Step::Leave { deletes_key } => self.leave(&key, deletes_key).await,
         };
         if next.is_err() && withdraws_on_error {
@@ -259,7 +259,7 @@ impl Registrar {
     async fn write(&mut self, key: &KeyValue, entry: Entry) -> Result<Next, ClientError> {
         let Entry { outcome, is_stand_in, damage, replaces } = entry;
         if let Some(damage) = damage {
-            self.report_stage(Stage::problem(damage));
+            self.report_status(Status::problem(damage));
         }
         let is_healthy = outcome.level != Level::Critical;
         let value = self.encode(outcome, is_stand_in);
@@ -280,7 +280,7 @@ impl Registrar {
             lease::replace(&self.client, earlier).await;
         }
         self.round_state.after_write();
-        self.report_stage(Stage::Registered { lease });
+        self.report_status(Status::Registered { lease });
         Ok(Next::OnChange(self.round_state.written))
     }
 
@@ -293,11 +293,11 @@ impl Registrar {
         Value { record: Record { health, output, ..record }, is_stand_in, checks }.encode()
     }
 
-    async fn stand_by(&mut self, stage: Stage) -> Next {
+    async fn stand_by(&mut self, status: Status) -> Next {
         if let Err(error) = self.lease().await {
             tracing::debug!(instance = %self.name, %error, "it stands by without a lease");
         }
-        self.report_stage(stage);
+        self.report_status(status);
         // The rival can become late without a change of the key.
         Next::AfterPause
     }
@@ -309,7 +309,7 @@ impl Registrar {
         if deletes_key {
             self.swap(key, Delete::key(self.name.instance_key())).await?;
         }
-        self.report_stage(Stage::Dropped);
+        self.report_status(Status::Dropped);
         Ok(Next::OnChange(key.mod_revision))
     }
 
@@ -360,10 +360,10 @@ impl Registrar {
         Ok(self.lease.insert(lease.behind(&self.gate)).id())
     }
 
-    fn report_stage(&mut self, stage: Stage) {
-        if self.round_state.stage != stage {
-            self.round_state.stage = stage.clone();
-            self.stage_sink.report_stage(stage);
+    fn report_status(&mut self, status: Status) {
+        if self.round_state.status != status {
+            self.round_state.status = status.clone();
+            self.status_sink.report_status(status);
         }
     }
 }

@@ -53,7 +53,8 @@ impl Explanation {
         }
     }
 
-    pub(crate) fn reason(&self) -> Option<Reason> {
+    /// The cause, if it is one that programs can act on.
+    pub fn reason(&self) -> Option<Reason> {
         self.0.reason
     }
 

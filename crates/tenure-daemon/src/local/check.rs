@@ -8,7 +8,7 @@ use hyper::{
 };
 use serde_json::{Map, Value, value::RawValue};
 use tenure_agent::services::{
-    Action, CheckError, CheckSpec, CheckState, HttpRequest, Level, Reach, Record, Redirects,
+    Action, Check, CheckError, CheckState, HttpRequest, Level, Reach, Record, Redirects,
 };
 
 use super::{
@@ -67,7 +67,7 @@ pub(super) struct Defined {
     json: Box<RawValue>,
     name: String,
     notes: String,
-    pub(super) spec: CheckSpec,
+    pub(super) spec: Check,
     /// The field `Status`.
     pub(super) first_level: Option<Level>,
     /// Set if it may not connect to its target now, or has a field that earlier versions accepted. That stops only a new check.
@@ -149,7 +149,7 @@ pub(super) fn read(outer: &Fields, name: &str, value: Value, owner: &Owner) -> R
     let mut first_level = None;
     let mut refusal = None;
     let mut connection = Connection::default();
-    let mut spec: CheckSpec = match value {
+    let mut spec: Check = match value {
         Value::String(text) => text.parse().map_err(invalid)?,
         value => {
             let mut fields = outer.inner(name, value)?;
@@ -223,7 +223,7 @@ fn description(fields: &mut Fields, name: &str) -> String {
     }
 }
 
-fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<CheckSpec> {
+fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Check> {
     let unsupported = ["UDP", "H2PING", "AliasNode", "AliasService", "DockerContainerID", "OSService"];
     if let Some(name) = unsupported.into_iter().find(|name| fields.is_set(name)) {
         return Err(fields.invalid(name, format!("is not supported; a check {KINDS}")));
@@ -231,31 +231,30 @@ fn spec(fields: &mut Fields, invalid: impl Fn(String) -> Problem) -> Result<Chec
     // It has no effect on other kinds.
     fields.take("H2PingUseTLS");
     let mut kinds = Vec::new();
-    type Parse = fn(&str) -> Result<CheckSpec, CheckError>;
-    let grpc: Parse =
-        if fields.or_default("GRPCUseTLS")? { CheckSpec::grpc_with_tls } else { CheckSpec::grpc };
-    let tcp: Parse = if fields.or_default("TCPUseTLS")? { CheckSpec::tcp_with_tls } else { CheckSpec::tcp };
-    for (name, parse) in [("HTTP", CheckSpec::http as Parse), ("TCP", tcp), ("GRPC", grpc)] {
+    type Parse = fn(&str) -> Result<Check, CheckError>;
+    let grpc: Parse = if fields.or_default("GRPCUseTLS")? { Check::grpc_with_tls } else { Check::grpc };
+    let tcp: Parse = if fields.or_default("TCPUseTLS")? { Check::tcp_with_tls } else { Check::tcp };
+    for (name, parse) in [("HTTP", Check::http as Parse), ("TCP", tcp), ("GRPC", grpc)] {
         let parsed = fields.text(name)?.map(|target| parse(&target)).transpose();
         kinds.extend(parsed.map_err(|error| fields.invalid(name, error))?);
     }
     for name in ["Args", "ScriptArgs"] {
         let words = fields.or_default::<Vec<String>>(name)?;
         let quoted: Vec<_> = words.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))).collect();
-        kinds.extend((!words.is_empty()).then(|| CheckSpec::command(quoted.join(" "))));
+        kinds.extend((!words.is_empty()).then(|| Check::command(quoted.join(" "))));
     }
     let script = fields.text("Script")?;
     // As in Consul, it has no effect on other checks.
     if fields.is_set("Shell") && script.is_some() {
         return Err(fields.invalid("Shell", "is not supported with Script; name the shell in Args"));
     }
-    kinds.extend(script.map(CheckSpec::command));
+    kinds.extend(script.map(Check::command));
     let mut duration = |name| duration(fields, name);
-    kinds.extend(duration("TTL")?.map(|ttl| CheckSpec::reports(ttl.max(INTERVAL_MIN))));
+    kinds.extend(duration("TTL")?.map(|ttl| Check::reports(ttl.max(INTERVAL_MIN))));
     let interval = duration("Interval")?;
     let timeout = duration("Timeout")?;
     let drop_after = duration("DeregisterCriticalServiceAfter")?;
-    let Ok([mut spec]) = <[CheckSpec; 1]>::try_from(kinds) else { return Err(invalid(KINDS.to_owned())) };
+    let Ok([mut spec]) = <[Check; 1]>::try_from(kinds) else { return Err(invalid(KINDS.to_owned())) };
     spec.schedule.warn = optional_limit(fields, "FailuresBeforeWarning").unwrap_or(u32::MAX);
     let fail = fields.or_default::<u32>("FailuresBeforeCritical")?.max(1);
     let pass = fields.or_default::<u32>("SuccessBeforePassing")?.max(1);

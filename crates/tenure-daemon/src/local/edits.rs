@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
-use tenure_agent::services::{Level, Outcome, Stage};
+use tenure_agent::services::{Level, Outcome, Status};
 use tokio::time::{Instant, timeout};
 
 use super::{
@@ -102,8 +102,9 @@ impl Local {
 
     /// `None` for an instance that is gone or about to go. A change of its checks must not bring it back.
     fn editable(&self, key: &str) -> Option<(Definition, Progress)> {
-        let is_gone =
-            |entry: &Entry| entry.running().is_some_and(|one| one.stage_cell.stage() == Stage::Deregistered);
+        let is_gone = |entry: &Entry| {
+            entry.running().is_some_and(|one| one.status_cell.status() == Status::Deregistered)
+        };
         match self.current(key) {
             None if key == NODE => {
                 Some((Definition::read(Source::of_node(), &self.node).ok()?, Progress::new()))

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
-use tenure_agent::services::{Change, CheckStatus, Instance, Level, Stage};
+use tenure_agent::services::{Change, CheckStatus, Instance, Level, Status};
 
 use super::{Local, NODE_MAINTENANCE, OwnInstance, definition::NODE, split_id, table::Entry};
 
@@ -44,7 +44,7 @@ impl Local {
         let table = self.table();
         let mut hasher = self.hasher.build_hasher();
         if let Some(entry) = table.entries.get(split_id(&name.id).0).filter(|entry| is_listed(entry, name)) {
-            if entry.running().is_some_and(|one| one.stage_cell.stage() == Stage::Replaced) {
+            if entry.running().is_some_and(|one| one.status_cell.status() == Status::Replaced) {
                 return None;
             }
             (entry.source.registration.get(), self.node.address.get()).hash(&mut hasher);
@@ -63,6 +63,6 @@ impl Local {
 fn is_listed(entry: &Entry, name: &OwnInstance) -> bool {
     let is_kept = entry
         .running()
-        .is_none_or(|one| one.stage_cell.stage() != Stage::Dropped || one.handle.outcomes.are_healthy());
+        .is_none_or(|one| one.status_cell.status() != Status::Dropped || one.handle.outcomes.are_healthy());
     is_kept && *entry.service == name.service
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use tenure_agent::services::{Handle, Level, Outcome, StageCell};
+use tenure_agent::services::{Handle, Level, Outcome, StatusCell};
 use tenure_client::LeaseId;
 use tokio::time::Instant;
 
@@ -49,10 +49,10 @@ pub(super) enum Task {
     Running(Running),
 }
 
-/// The task that runs the checks, and keeps an instance registered. The stage of the node never changes.
+/// The task that runs the checks, and keeps an instance registered. The status of the node never changes.
 pub(super) struct Running {
     pub(super) handle: Handle,
-    pub(super) stage_cell: Arc<StageCell>,
+    pub(super) status_cell: Arc<StatusCell>,
 }
 
 impl Table {

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueHint};
-use tenure_agent::services::{self, CheckSpec};
+use tenure_agent::services::{self, Check};
 use tenure_client::{ClientError, Pem, Tls};
 
 use crate::duration;
@@ -83,7 +83,7 @@ pub struct ServiceRegister {
     pub id: Option<String>,
     /// A check. Can be repeated; then all must pass
     #[arg(long, short, value_name = "CHECK")]
-    pub check: Vec<CheckSpec>,
+    pub check: Vec<Check>,
     #[command(flatten)]
     pub check_tls: CheckTls,
     /// A tag. Can be repeated

@@ -3,13 +3,13 @@
 use tenure_testenv::timeline::Timeline;
 
 use super::{Phase::*, *};
-use crate::services::{CheckSpec, probe::script::Script};
+use crate::services::{Check, probe::script::Script};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs every 10 s, with a timeout of 5 s.
-fn probed() -> CheckSpec {
-    CheckSpec::command("true")
+fn probed() -> Check {
+    Check::command("true")
 }
 
 fn level(result: char) -> Level {
@@ -78,7 +78,7 @@ struct Running {
 
 impl Running {
     /// Each check has the results of its [`Script`], unless it waits for reports.
-    fn start(checks: &[(CheckSpec, &'static str)], earlier: &[Option<Outcome>]) -> Running {
+    fn start(checks: &[(Check, &'static str)], earlier: &[Option<Outcome>]) -> Running {
         let runs = Timeline::new();
         let is_stopping = watch::Sender::new(false);
         let reports: Vec<_> = checks.iter().map(|_| watch::Sender::new(None)).collect();
@@ -148,7 +148,7 @@ async fn a_check_that_is_taken_over_keeps_its_running_probe_and_its_count() {
 
 #[tokio::test(start_paused = true)]
 async fn each_report_restarts_the_ttl_and_a_drop_does_not_wait_for_it() {
-    let mut running = Running::start(&[(CheckSpec::reports(30 * SECOND).drop_after(7 * SECOND), "")], &[]);
+    let mut running = Running::start(&[(Check::reports(30 * SECOND).drop_after(7 * SECOND), "")], &[]);
     running.report(0, Level::Passing, "warm");
     assert_eq!(running.becomes(Passing, "warm").await, 0);
     running.runs.advance_to(29_000).await;
@@ -162,7 +162,7 @@ async fn each_report_restarts_the_ttl_and_a_drop_does_not_wait_for_it() {
 
 #[tokio::test(start_paused = true)]
 async fn the_worst_check_decides_and_earlier_results_last_for_one_ttl() {
-    let checks = [(CheckSpec::reports(60 * SECOND), ""), (CheckSpec::reports(30 * SECOND), "")];
+    let checks = [(Check::reports(60 * SECOND), ""), (Check::reports(30 * SECOND), "")];
     let earlier = [Some(Outcome::new(Level::Passing, "a")), Some(Outcome::new(Level::Warning, "b"))];
     let mut running = Running::start(&checks, &earlier);
     assert_eq!(running.checks.verdict(), Verdict { phase: Warning, output: "b".into() });
@@ -172,7 +172,7 @@ async fn the_worst_check_decides_and_earlier_results_last_for_one_ttl() {
 #[tokio::test(start_paused = true)]
 async fn the_age_of_an_earlier_report_counts_toward_the_first_ttl() {
     let start = |age| {
-        let mut check = CheckSpec::reports(30 * SECOND);
+        let mut check = Check::reports(30 * SECOND);
         check.schedule.report_age = age * SECOND;
         Running::start(&[(check, "")], &[Some(Outcome::new(Level::Passing, "a"))])
     };

@@ -16,12 +16,12 @@ const FAILING_RIVAL: Found = Found { reads_healthy: false, ..RIVAL };
 
 /// A newcomer has done nothing yet. An owner is listed, and a stand-in was.
 fn round_state(role: Role) -> RoundState {
-    let stage = match role {
+    let status = match role {
         Newcomer => return RoundState::default(),
-        Owner => Stage::Registered { lease: OWN_LEASE },
-        StandIn => Stage::Replaced,
+        Owner => Status::Registered { lease: OWN_LEASE },
+        StandIn => Status::Replaced,
     };
-    RoundState { role, stage, attached: Some(OWN_LEASE), written: WRITTEN }
+    RoundState { role, status, attached: Some(OWN_LEASE), written: WRITTEN }
 }
 
 fn verdict(phase: Phase) -> Verdict {
@@ -37,7 +37,7 @@ fn words(Plan { step, withdraws_on_error }: Plan) -> String {
             is_stand_in.then(|| "as stand-in".into()),
             replaces.filter(|lease| *lease != OWN_LEASE).map(|_| "end its lease".into()),
         ],
-        Step::StandBy(Stage::Replaced) => vec![Some("replaced".into())],
+        Step::StandBy(Status::Replaced) => vec![Some("replaced".into())],
         Step::StandBy(_) => vec![Some("wait".into())],
         Step::Leave { deletes_key } => vec![Some("leave".into()), deletes_key.then(|| "delete".into())],
     };
@@ -96,17 +96,22 @@ fn a_write_without_an_answer_counts_once_it_is_found() {
 
 #[test]
 fn only_a_deregistration_by_a_cluster_that_has_all_data_is_final() {
-    for (revision, end, stage, role) in [
+    for (revision, end, status, role) in [
         (WRITTEN, None, None, Owner),
-        (WRITTEN, Some(End::Deregistered), Some(Stage::Deregistered), Owner),
-        (WRITTEN - 1, Some(End::Deregistered), Some(Stage::problem("the cluster has lost its lease")), Owner),
-        (WRITTEN, Some(End::Lost("expired".into())), Some(Stage::problem("expired")), Owner),
+        (WRITTEN, Some(End::Deregistered), Some(Status::Deregistered), Owner),
+        (
+            WRITTEN - 1,
+            Some(End::Deregistered),
+            Some(Status::problem("the cluster has lost its lease")),
+            Owner,
+        ),
+        (WRITTEN, Some(End::Lost("expired".into())), Some(Status::problem("expired")), Owner),
         (WRITTEN, Some(End::Replaced), None, StandIn),
     ] {
         let mut round_state = round_state(Owner);
         assert_eq!(
             (round_state.after_read(revision, end), round_state.role, round_state.written),
-            (stage, role, revision)
+            (status, role, revision)
         );
     }
 }
@@ -120,6 +125,6 @@ fn an_outage_is_reported_only_if_the_instance_is_not_listed() {
 
     let why = "etcdserver: permission denied".to_owned();
     let refusal = ClientError::Server { code: Code::PermissionDenied, message: why.clone().into() };
-    let reason = Some(Reason::PermissionDenied);
-    assert_eq!(round_state(Owner).after_error(&refusal, false), Some(Stage::Retrying { why, reason }));
+    let error = Some(tenure_client::error::Explanation::new(Reason::PermissionDenied, why));
+    assert_eq!(round_state(Owner).after_error(&refusal, false), Some(Status::Registering { error }));
 }

@@ -70,6 +70,7 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
         meta: meta.into_iter().collect(),
         ttl,
         grace,
+        checks: check,
         ..services::Service::new(name, address.clone())
     };
     let mut services = services.clone().check_tls(tls);
@@ -79,7 +80,7 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
     if protection.reserved {
         services = services.reserved();
     }
-    let registration = services.register_with(service, check).map_err(failure)?;
+    let registration = services.register(service).map_err(failure)?;
     let mut teller = StatusReporter {
         name: shown(format!("{}/{}", registration.service(), registration.id()).as_bytes()),
         endpoint: port.map_or(address.clone(), |port| services::endpoint(&address, port)),

@@ -161,7 +161,7 @@ impl Instance {
             port: Some(port),
             tags: self.tags.iter().map(|tag| (*tag).to_owned()).collect(),
             meta: meta.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
-            checks: vec![Check { every: Duration::from_secs(every_s), fail: 1, ..check }],
+            checks: vec![check.every(Duration::from_secs(every_s)).fail(1)],
             ttl: Duration::from_secs(ttl_s),
             grace: Duration::from_secs(60),
             ..Service::new(self.service, Ipv4Addr::LOCALHOST.to_string())

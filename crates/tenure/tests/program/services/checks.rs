@@ -12,13 +12,13 @@ use std::{
     time::Duration,
 };
 
-use tenure_agent::services::{Check, CheckSpec, Level, Registration, Service, Services, State};
+use tenure_agent::services::{Check, Level, Registration, Service, Services, State};
 
 use super::listed;
 use crate::harness::{Endpoints, Server, WAIT_TIMEOUT, block_on, eventually, free_port, is_alive, wait_for};
 
 fn quick(check: Check) -> Check {
-    Check { every: Duration::from_millis(50), timeout: WAIT_TIMEOUT, fail: 1, ..check }
+    check.every(Duration::from_millis(50)).timeout(WAIT_TIMEOUT).fail(1)
 }
 
 fn register(services: &Services, checks: Vec<Check>, port: u16) -> Registration {
@@ -66,13 +66,14 @@ fn built_checks_send_their_request_and_reports_have_three_levels() {
     });
     block_on(async {
         let services = Services::new(server.client());
-        let http =
-            CheckSpec::http("/health").expect("valid").timeout(WAIT_TIMEOUT).fail(u32::MAX).body("ping\n");
+        let http = Check::http("/health").expect("valid").timeout(WAIT_TIMEOUT).fail(u32::MAX).body("ping\n");
         let http = http.method("POST".parse().unwrap()).header("x-a".parse().unwrap(), "1".parse().unwrap());
-        let checks = vec![Check::reports(10 * WAIT_TIMEOUT)];
-        let web = Service { port: Some(port), checks, ..Service::new("web", "127.0.0.1") };
-        assert!(services.register_with(web.clone(), [CheckSpec::reports(WAIT_TIMEOUT)]).is_err());
-        let registration = services.register_with(web, [http]).expect("valid");
+        let web = |second| {
+            let checks = vec![Check::reports(10 * WAIT_TIMEOUT), second];
+            Service { port: Some(port), checks, ..Service::new("web", "127.0.0.1") }
+        };
+        assert!(services.register(web(Check::reports(WAIT_TIMEOUT))).is_err());
+        let registration = services.register(web(http)).expect("valid");
         let shows = async |outcome: (Level, &str)| {
             eventually(&format!("it shows {outcome:?}"), async || {
                 let listed = services.list(Some("web")).await.expect("a list");
@@ -168,7 +169,7 @@ fn a_check_that_hangs_has_failed_and_leaves_nothing_running() {
             Check::http(&target).expect("valid"),
             Check::grpc(&target).expect("valid"),
         ] {
-            let check = Check { timeout: Duration::from_millis(300), ..quick(check) };
+            let check = quick(check).timeout(Duration::from_millis(300));
             let web = register(&services, vec![check], port);
             fails_with(&services, "no result").await;
             web.deregister().await;
@@ -195,7 +196,7 @@ fn an_instance_leaves_the_list_after_drop_after_and_returns_when_its_checks_pass
     block_on(async {
         let services = Services::new(server.client());
         let check = quick(Check::command(format!("test -e {}", file.display())));
-        let check = Check { drop_after: Some(Duration::from_millis(500)), ..check };
+        let check = check.drop_after(Duration::from_millis(500));
         fs::write(&file, "").expect("written");
         let _web = register(&services, vec![check], 1);
         listed(&services, "web", &[State::Healthy]).await;

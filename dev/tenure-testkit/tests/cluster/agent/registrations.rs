@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use tenure_agent::services::{CheckSpec, Service, Services};
+use tenure_agent::services::{Check, Service, Services};
 use tenure_testkit::{TestAgent, TestCluster, simulate};
 use tokio::time::sleep;
 
@@ -69,9 +69,9 @@ fn each_check_of_a_library_has_a_name_and_its_own_status() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
         let agent = cluster.agent("a").await;
-        let checks = [CheckSpec::reports(HOUR), CheckSpec::tcp("127.0.0.1:1").unwrap()];
-        let service = Service { id: Some("1".into()), ..Service::new("web", "127.0.0.1") };
-        let registration = Services::new(cluster.admin()).register_with(service, checks).unwrap();
+        let checks = vec![Check::reports(HOUR), Check::tcp("127.0.0.1:1").unwrap()];
+        let service = Service { id: Some("1".into()), checks, ..Service::new("web", "127.0.0.1") };
+        let registration = Services::new(cluster.admin()).register(service).unwrap();
         registration.report(Ok("fine"));
         sleep(SECOND).await;
         let checks = agent.get("/v1/health/checks/web").await.json();

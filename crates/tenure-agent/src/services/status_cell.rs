@@ -1,4 +1,4 @@
-//! A shared cell through which a registration reports its [`Stage`], such as registered or retrying, to the agent. Changed cells join
+//! A shared cell through which a registration reports its [`Status`], such as registered or retrying, to the agent. Changed cells join
 //! one queue. A channel and a task for each instance would take six times the memory.
 
 use std::{
@@ -8,51 +8,51 @@ use std::{
 
 use tokio::sync::{Notify, mpsc};
 
-use super::status::Stage;
+use super::status::Status;
 
 /// The cells that the agent must look at. Each is in the queue at most once.
-pub type StageQueue = mpsc::UnboundedSender<Arc<StageCell>>;
+pub type StatusQueue = mpsc::UnboundedSender<Arc<StatusCell>>;
 
-pub struct StageCell {
+pub struct StatusCell {
     /// The agent's name for the instance.
     pub key: Box<str>,
     state: Mutex<State>,
     changed: Notify,
-    queue: StageQueue,
+    queue: StatusQueue,
 }
 
 #[derive(Default)]
 struct State {
-    stage: Stage,
+    status: Status,
     is_queued: bool,
 }
 
-impl StageCell {
-    pub fn new(key: &str, queue: StageQueue) -> Arc<StageCell> {
-        Arc::new(StageCell { key: key.into(), state: Mutex::default(), changed: Notify::new(), queue })
+impl StatusCell {
+    pub fn new(key: &str, queue: StatusQueue) -> Arc<StatusCell> {
+        Arc::new(StatusCell { key: key.into(), state: Mutex::default(), changed: Notify::new(), queue })
     }
 
-    pub fn stage(&self) -> Stage {
-        self.state().stage.clone()
+    pub fn status(&self) -> Status {
+        self.state().status.clone()
     }
 
-    /// Like [`StageCell::stage`], for the reader of the queue. The next change queues the cell again.
-    pub fn take(&self) -> Stage {
+    /// Like [`StatusCell::status`], for the reader of the queue. The next change queues the cell again.
+    pub fn take(&self) -> Status {
         let mut state = self.state();
         state.is_queued = false;
-        state.stage.clone()
+        state.status.clone()
     }
 
     /// Waits for the end of the first attempt to register.
     pub async fn until_started(&self) {
         let changed = self.changed.notified();
-        if self.stage() == Stage::Starting {
+        if self.status() == Status::default() {
             changed.await;
         }
     }
 
-    pub(super) fn set(self: &Arc<Self>, stage: Stage) {
-        self.state().stage = stage;
+    pub(super) fn set(self: &Arc<Self>, status: Status) {
+        self.state().status = status;
         self.changed.notify_waiters();
         self.enqueue();
     }
