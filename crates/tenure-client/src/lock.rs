@@ -16,6 +16,7 @@ pub(crate) mod queue;
 mod queue_slot;
 mod scope;
 pub(crate) mod session;
+mod work;
 
 use std::{sync::Arc, time::Duration};
 

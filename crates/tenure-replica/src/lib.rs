@@ -257,59 +257,6 @@ impl Replica {
         std::mem::take(&mut self.effects)
     }
 
-    /// Notices a pause of the process first, because it decides how far the lease clock advances.
-    fn begin_turn(&mut self, now: Nanos) {
-        let is_late = self.pauses.is_late(now, |last_turn| self.next_deadline(last_turn));
-        self.pauses.turn_begins(now, is_late);
-        self.lease_steps.turn_begins(now, self.pauses.held_until(), &self.state);
-        self.turn_again = false;
-        self.applied_ops.clear();
-    }
-
-    fn take_inputs(&mut self, now: Nanos, inputs: impl Iterator<Item = Input>) {
-        self.tick_quietly(now);
-        // Most inputs have an answer.
-        self.effects.reserve(inputs.size_hint().0);
-        for input in inputs {
-            self.receive(now, input);
-        }
-        // After the inputs, so that a heartbeat that has arrived prevents an election.
-        self.tick(now);
-        self.check_leadership(now);
-        // All of the above can change the role.
-        self.notice_role(now);
-    }
-
-    fn make_proposals(&mut self, now: Nanos) {
-        debug_assert_eq!(self.role, self.consensus.role(), "the role decides where proposals go");
-        self.update_disk_alarm(now);
-        self.end_quota_alarm(now);
-        self.compare_states(now);
-        // Before `propose`: if leases are due, a read waits for the next lease step, which this turn then proposes.
-        self.ask_reads(now);
-        self.propose(now);
-        self.finish_upgrade(now);
-    }
-
-    fn apply_committed(&mut self, now: Nanos) {
-        self.apply(now);
-        // These three read the state that the entries have left.
-        self.check_histories(now);
-        self.renew_ahead(now);
-        self.end_cache_waits(now);
-        // An entry can promote or remove this member.
-        self.notice_role(now);
-    }
-
-    fn serve_clients(&mut self, now: Nanos) {
-        debug_assert_eq!(self.role, self.consensus.role(), "the role decides which requests fail");
-        self.serve_reads(now);
-        self.time_out(now);
-        self.serve_watches(now);
-        self.serve_lease_changes(now);
-        self.lease_work = self.state.prepare_leases(PREPARE_MAX);
-    }
-
     /// The index of the entry that is being applied at this moment, or 0. Only for the report of a panic.
     pub fn applying(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.applying)

@@ -3,19 +3,17 @@
 //!
 //! Only work that the library runs has a known owner. A `Lock` that the program holds can move to another task, which may release it.
 
-use std::{
-    future,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{future, sync::Arc};
 
-use tokio::{sync::watch, time};
+use tokio::time;
 
 use super::{
     Lock, LockError, LockRequest,
     claim::Claim,
     local_queue::{LocalQueues, QueueGuard},
     queue::Mode,
-    session::{Phase, Session},
+    session::Phase,
+    work::Work,
 };
 use crate::renew::loss::Loss;
 
@@ -29,47 +27,30 @@ pub(super) struct Scope {
     claim: Arc<Claim>,
     /// The work can run several futures at once, for example with `join!`. Those that re-enter an exclusive lock take turns.
     nested: LocalQueues,
-    /// Makes `Session::close` wait. It is `None` if the work has called that itself.
-    awaited: Mutex<Option<watch::Receiver<()>>>,
-}
-
-impl Scope {
-    fn awaited(&self) -> MutexGuard<'_, Option<watch::Receiver<()>>> {
-        self.awaited.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Runs work that must end before the lock is released. Fails if the session is closed before the work has returned.
 pub(super) async fn under<F: Future>(lock: &Lock, work: impl FnOnce() -> F) -> Result<F::Output, Loss> {
     let session = lock.session();
-    let awaited = Mutex::new(Some(session.begin_work()));
     // It is dropped after the work.
-    let scope = Arc::new(Scope { claim: Arc::clone(&lock.0), nested: LocalQueues::default(), awaited });
+    let awaited = Work::new(session.id(), session.begin_work());
+    let scope = Arc::new(Scope { claim: Arc::clone(&lock.0), nested: LocalQueues::default() });
     let mut scopes = SCOPES.try_with(Vec::clone).unwrap_or_default();
-    scopes.push(Arc::clone(&scope));
+    scopes.push(scope);
     let must_stop = async {
         let _ = session.phase().wait_for(|phase| *phase != Phase::Open).await;
-        if scope.awaited().is_none() {
+        if awaited.is_exempt() {
             future::pending::<()>().await;
         }
     };
     let done = tokio::select! {
         biased;
         () = must_stop => None,
-        done = SCOPES.scope(scopes, async { work().await }) => Some(done),
+        done = SCOPES.scope(scopes, awaited.run(async { work().await })) => Some(done),
     };
     // Blocking work cannot be stopped, so it can outlast the close timeout.
-    let was_covered = scope.awaited().is_some() && *session.phase().borrow() != Phase::Closed;
+    let was_covered = !awaited.is_exempt() && *session.phase().borrow() != Phase::Closed;
     done.filter(|_| was_covered).ok_or(Loss::Stopped { id: session.id() })
-}
-
-/// Keeps `close` from stopping or awaiting the work that calls it.
-pub(super) fn exempt_caller(session: &Session) {
-    for scope in SCOPES.try_with(Vec::clone).unwrap_or_default() {
-        if scope.claim.session.id() == session.id() {
-            *scope.awaited() = None;
-        }
-    }
 }
 
 impl LockRequest {

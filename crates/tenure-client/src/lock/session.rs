@@ -21,7 +21,7 @@ use super::{
     local_queue::LocalQueues,
     orphans::{Orphans, Owner},
     permits::EarlierPermits,
-    scope,
+    work,
 };
 use crate::{
     channel::Client,
@@ -365,7 +365,7 @@ impl Session {
     /// It first drops the futures that [`run`](crate::LockRequest::run) and the leader loops run under these locks, except for its own
     /// caller. If such work blocks for longer than the [close timeout](SessionOptions::close_timeout), the session is left to expire.
     pub async fn close(self) -> Result<(), ClientError> {
-        scope::exempt_caller(&self);
+        work::exempt_caller(self.id());
         self.0.phase.send_replace(Phase::Stopping);
         // In a task, because the session must end even if the caller gives up.
         tokio::spawn(self.close_after_work()).await.unwrap_or(Err(ClientError::SHUT_DOWN))

@@ -128,7 +128,7 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ("axum", &["tenure-server", "tenure", "tenure-guides", "workspace-hack"], "they only test with it"),
     (
         "anyhow",
-        &["tenure", "tenure-bench", "tenure-server"],
+        &["tenure", "tenure-bench", "tenure-bench-page", "tenure-server"],
         "errors that a caller must tell apart are an enum",
     ),
     ("clap", &["tenure", "tenure-bench", "tenure-testkit"], "only programs have flags"),

@@ -226,7 +226,7 @@ fn the_protocols_of_the_agent_do_not_import_each_other() {
     };
     judge(
         imports_between_protocols,
-        &[&with_dns("use super::api::short;\n"), &with_dns("use crate::{{consul::view, ports}};\n"), &[]],
+        &[&with_dns("use super::api::short;\n"), &with_dns("use crate::{consul::view, ports};\n"), &[]],
         &with_dns("use super::ports::bind;\n"),
     );
 }

@@ -22,6 +22,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ("dev/tenure-testkit/src/search/consul.rs", "simulated time"),
     ("dev/tenure-testkit/src/search/world.rs", "simulated time"),
     ("dev/tenure-testkit/src/wait.rs", "simulated time"),
+    ("dev/tenure-testenv/src/timeline.rs", "simulated time"),
     ("crates/tenure-mailbox/src/turns.rs", "when the next turn is due, and how long a sender has run turns"),
     ("dev/tenure-sim/src/main/clock.rs", "how long the simulator has run"),
     ("crates/tenure-bench/src/clock.rs", "how long a server took to answer"),

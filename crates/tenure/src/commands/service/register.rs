@@ -180,7 +180,7 @@ struct StatusReporter {
     endpoint: String,
     status: watch::Receiver<Status>,
     /// The errors that were printed since it was last registered.
-    warned: Vec<String>,
+    warned: Vec<tenure_client::error::Explanation>,
 }
 
 impl StatusReporter {
