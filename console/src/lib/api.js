@@ -7,11 +7,16 @@ import { saveSetting, setting } from './settings.js';
 const TIME_MAX_MS = 20_000;
 
 export class Refusal extends Error {
-  /** @param {number} status 0 if the agent has not answered. @param {string} message @param {string} [reason] */
-  constructor(status, message, reason) {
+  /**
+   * @param {number} status 0 if the agent has not answered. @param {string} message
+   * @param {{reason?: string, field?: string, line?: number}} [facts]
+   */
+  constructor(status, message, { reason, field, line } = {}) {
     super(message);
     this.status = status;
     this.reason = reason;
+    this.field = field;
+    this.line = line;
   }
 
   /** Whether the same request may succeed later. */
@@ -43,7 +48,7 @@ export async function send(method, route, { json, body, revision, isLong } = {})
   const response = await request.catch(unanswered);
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
-  throw new Refusal(response.status, problem.error ?? `HTTP ${response.status}`, problem.reason);
+  throw new Refusal(response.status, problem.error ?? `HTTP ${response.status}`, problem);
 }
 
 /** How far the agent's clock is ahead of the browser's. */

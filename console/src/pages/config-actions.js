@@ -120,7 +120,7 @@ export function override(first, all, item = '') {
       const revision = diff(seen.items, now.items).some((change) => isWithin(change.item, name)) ? seen.tag : now.tag;
       const route = url(path`config/${seen.name}/overrides`, { item: name, ...signed(field) });
       await send('PUT', route, { json: { value, for: asDuration(field('for')) }, revision }).catch((refusal) => {
-        if (refusal.message.startsWith('field for:')) throw new Error(t('Use a duration of at least 100ms, such as 30s, 30m or 2h.'));
+        if (refusal.field === 'for') throw new Error(t('Use a duration of at least 100ms, such as 30s, 30m or 2h.'));
         explain({ 400: t('The item cannot be overridden.') })(refusal);
       });
       return t('The item is overridden.');

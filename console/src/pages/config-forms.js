@@ -113,11 +113,10 @@ export const explain = (sentences) => (refusal) => {
  * @param {string} set @param {BodyInit} body @param {{format: string, convert: string, document?: string}} how
  */
 export async function convert(set, body, how) {
-  // An older agent behind the same address would publish the body. No set has this revision.
-  const response = await send('PUT', url(path`config/${set}`, how), { body, revision: -1 }).catch((refusal) => {
-    if (refusal.message.includes('--document')) throw new Error(t('The text has several YAML documents. Choose one.'));
-    if (refusal.message.includes('not valid UTF-8')) throw new Error(t('Save the file as UTF-8.'));
-    const line = /\bline (\d+)/.exec(refusal.message)?.[1];
+  const response = await send('PUT', url(path`config/${set}`, how), { body }).catch((refusal) => {
+    if (refusal.reason === 'several_documents') throw new Error(t('The text has several YAML documents. Choose one.'));
+    if (refusal.reason === 'encoding') throw new Error(t('Save the file as UTF-8.'));
+    const { line } = refusal;
     return explain({ 400: line ? t('Line {line} has an error.', { line }) : t('The text must contain names with values.') })(refusal);
   });
   return { text: await response.text().catch(unanswered), isReordered: response.headers.has('Tenure-Reordered') };

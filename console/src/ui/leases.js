@@ -16,7 +16,7 @@ import { table } from './table.js';
 /** @param {Lease} lease */
 export const ttlMs = (lease) => lease.ttl_ms ?? lease.ttl * 1000;
 
-/** Older servers send no `first_key`. @param {Lease} lease */
+/** Some responses have only `keys`. @param {Lease} lease */
 const firstKey = ({ first_key, keys }) => first_key ?? keys?.[0];
 
 /** @param {Lease} lease */

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use tenure_agent::services::Level;
 
-use super::problem::{Problem, Result};
+use super::problem::{Place, Problem, Result};
 
 pub(super) struct Fields {
     /// What precedes the names in errors, such as `Checks[1].`.
@@ -140,6 +140,7 @@ impl Fields {
 
     pub(super) fn invalid(&self, name: &str, why: impl std::fmt::Display) -> Problem {
         Problem::invalid(format!("field {}{name}: {why}", self.prefix))
+            .at(Place::Field(format!("{}{name}", self.prefix)))
     }
 }
 

@@ -1097,7 +1097,13 @@ components:
             required: [error]
             properties:
               error: {type: string}
-              reason: {type: string, description: "For programs: `compacted` if the history of the requested revision is deleted."}
+              reason:
+                type: string
+                description: >-
+                  For programs: `compacted` if the history of the requested revision is deleted, `no_leader` if the cluster has no
+                  leader, `encoding` if the body is no text, and `several_documents` if a YAML body needs the parameter `document`.
+              field: {type: string, description: The field of the body that is invalid.}
+              line: {type: integer, description: The line of the body that is invalid.}
     ConsulList:
       description: A list in Consul's format
       headers:

@@ -16,17 +16,31 @@ pub(super) struct Problem {
     pub(super) message: String,
     /// The cluster's reason, if the cluster has refused the request.
     pub(super) reason: Option<Reason>,
+    pub(super) place: Option<Box<Place>>,
+}
+
+/// What is wrong with the body of a request, so that programs need not read the message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Place {
+    Field(String),
+    Line(usize),
+    Encoding,
+    SeveralDocuments,
 }
 
 pub(super) type Result<T, E = Problem> = std::result::Result<T, E>;
 
 impl Problem {
     pub(super) fn new(status: StatusCode, message: impl ToString) -> Problem {
-        Problem { status, message: message.to_string(), reason: None }
+        Problem { status, message: message.to_string(), reason: None, place: None }
     }
 
     pub(super) fn invalid(message: impl ToString) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, message)
+    }
+
+    pub(super) fn at(self, place: impl Into<Option<Place>>) -> Problem {
+        Problem { place: place.into().map(Box::new), ..self }
     }
 
     pub(super) fn forbidden(message: impl ToString) -> Problem {

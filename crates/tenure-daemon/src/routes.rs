@@ -26,7 +26,7 @@ use super::{
         access::{ListenerPolicy, Need, authorize, check_site},
         call::{Builder, Call, Query, Response, content, json},
     },
-    problem::{Problem, Result},
+    problem::{Place, Problem, Result},
 };
 
 /// Errors quote parts of the request, which can be megabytes.
@@ -285,13 +285,17 @@ fn explain(problem: &Problem, is_consul: bool) -> Response {
     let message = format!("{:.MESSAGE_LEN_MAX$}", problem.message);
     let response = match is_consul {
         true => content("text/plain; charset=utf-8", message + "\n"),
-        false if problem.reason == Some(Reason::Compacted) => {
-            json(&json!({"error": message, "reason": "compacted"}))
-        }
-        false if problem.reason == Some(Reason::NoLeader) => {
-            json(&json!({"error": message, "reason": "no_leader"}))
-        }
-        false => json(&json!({"error": message})),
+        false => json(&match (problem.reason, problem.place.as_deref()) {
+            (Some(Reason::Compacted), _) => json!({"error": message, "reason": "compacted"}),
+            (Some(Reason::NoLeader), _) => json!({"error": message, "reason": "no_leader"}),
+            (_, Some(Place::Encoding)) => json!({"error": message, "reason": "encoding"}),
+            (_, Some(Place::SeveralDocuments)) => json!({"error": message, "reason": "several_documents"}),
+            (_, Some(Place::Field(field))) => {
+                json!({"error": message, "field": format!("{field:.MESSAGE_LEN_MAX$}")})
+            }
+            (_, Some(Place::Line(line))) => json!({"error": message, "line": line}),
+            (_, None) => json!({"error": message}),
+        }),
     };
     match problem.status {
         status @ (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) => {

@@ -8,14 +8,15 @@ use serde::{
 };
 use serde_json::{Value, value::RawValue};
 
+use crate::TextError;
 use crate::node::{Content, Lines, Node};
 
-pub fn read(text: &str) -> Result<Node, String> {
+pub fn read(text: &str) -> Result<Node, TextError> {
     // The first pass limits the depth, and its errors have lines that count from the start of the text.
     serde_json::from_str::<Value>(text)
         .map(drop)
         .and_then(|()| read_valid(text))
-        .map_err(|error| error.to_string())
+        .map_err(|error| TextError { line: Some(error.line()), message: error.to_string() })
 }
 
 pub(crate) fn read_valid(text: &str) -> serde_json::Result<Node> {

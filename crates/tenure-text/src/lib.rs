@@ -4,6 +4,7 @@
 
 mod decode;
 mod duration;
+mod error;
 pub mod escape;
 #[cfg(feature = "yaml")]
 pub mod json;
@@ -17,4 +18,5 @@ pub mod yaml;
 
 pub use decode::{decode, decode_verbatim, unix_lines};
 pub use duration::{duration, duration_argument, format_duration, positive_duration_argument};
+pub use error::TextError;
 pub use typed::{is_blank, list, paths, switch, value};

@@ -3,6 +3,8 @@
 
 use std::{collections::HashMap, fmt::Display, rc::Rc};
 
+use crate::TextError;
+
 /// Code that walks the tree is recursive. serde_json has the same limit.
 pub const DEPTH_MAX: usize = 128;
 
@@ -48,8 +50,8 @@ impl Node {
         Node { line, tag: None, has_anchor: false, content }
     }
 
-    pub fn error(&self, why: impl Display) -> String {
-        format!("line {}: {why}", self.line)
+    pub fn error(&self, why: impl Display) -> TextError {
+        TextError::at(self.line, why)
     }
 
     /// `None` for lists and maps.
@@ -74,7 +76,7 @@ impl Node {
     }
 
     /// The entries of a map, including those from `<<`. Each name occurs once.
-    pub fn entries(&self, precedence: Precedence) -> Result<Vec<Entry<'_>>, String> {
+    pub fn entries(&self, precedence: Precedence) -> Result<Vec<Entry<'_>>, TextError> {
         let Content::Map(pairs) = &self.content else {
             return Err(self.error("expected `name: value` pairs"));
         };
@@ -102,7 +104,7 @@ impl Node {
     }
 
     /// The entries that this value of `<<` adds. Those that take precedence come last.
-    fn merged(&self, precedence: Precedence) -> Result<Vec<Entry<'_>>, String> {
+    fn merged(&self, precedence: Precedence) -> Result<Vec<Entry<'_>>, TextError> {
         let maps = match &self.content {
             Content::List(maps) if self.tag.is_none() => maps,
             _ => std::slice::from_ref(self),

@@ -3,6 +3,7 @@
 
 mod docker;
 mod env;
+mod error;
 mod flat;
 mod nested;
 mod properties;
@@ -11,8 +12,9 @@ mod yaml;
 
 use std::{path::Path, str::FromStr};
 
-use tenure_text::{decode, decode_verbatim};
+use tenure_text::{TextError, decode, decode_verbatim};
 
+pub use self::error::{FileError, FileErrorKind};
 use super::{
     document::Document,
     items::{Items, leaves},
@@ -34,11 +36,6 @@ pub enum FileFormat {
     /// For `java.util.Properties`.
     Properties,
 }
-
-/// Why a file cannot be read or written.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[error("{0}")]
-pub struct FileError(String);
 
 impl FileFormat {
     /// All supported formats.
@@ -62,22 +59,25 @@ impl FileFormat {
     pub fn read_ordered(self, bytes: &[u8], yaml_document: Option<usize>) -> Result<Document, FileError> {
         let text =
             if matches!(self, Self::Env | Self::Docker) { decode_verbatim(bytes) } else { decode(bytes) };
-        let text = text.map_err(FileError)?;
-        let items = match self {
-            _ if text.trim().is_empty() && yaml_document.is_none() => Ok(Document::default()),
-            Self::Env => env::read(&text),
-            Self::Docker => docker::read(&text),
-            Self::Json => {
-                tenure_text::json::read(&text).and_then(|root| nested::document(&root, tree::json_plain))
+        let text = text.map_err(FileError::of_encoding)?;
+        self.parse(&text, yaml_document).map_err(|mut why| {
+            // Parsers report a syntax error in a line that looks right.
+            if let Some(index) = text.lines().position(|line| line.contains('\u{a0}')) {
+                why.error.message += &format!(" (line {} contains a no-break space)", index + 1);
             }
-            Self::Yaml => yaml::read(&text, yaml_document),
-            Self::Toml => toml::read(&text),
-            Self::Properties => properties::read(&text),
-        };
-        // Parsers report a syntax error in a line that looks right.
-        items.map_err(|why| match text.lines().position(|line| line.contains('\u{a0}')) {
-            Some(index) => FileError(format!("{why} (line {} contains a no-break space)", index + 1)),
-            None => FileError(why),
+            why
+        })
+    }
+
+    fn parse(self, text: &str, yaml_document: Option<usize>) -> Result<Document, FileError> {
+        Ok(match self {
+            _ if text.trim().is_empty() && yaml_document.is_none() => Document::default(),
+            Self::Env => env::read(text)?,
+            Self::Docker => docker::read(text)?,
+            Self::Json => nested::document(&tenure_text::json::read(text)?, tree::json_plain)?,
+            Self::Yaml => yaml::read(text, yaml_document)?,
+            Self::Toml => toml::read(text)?,
+            Self::Properties => properties::read(text)?,
         })
     }
 
@@ -98,7 +98,7 @@ impl FileFormat {
             Self::Toml => toml::write(items, order),
             Self::Properties => flat::write(items, order, flat::same_name, properties::line),
         };
-        text.map_err(FileError)
+        Ok(text.map_err(TextError::from)?)
     }
 
     /// Whether its files have no nesting, and only strings as values.
@@ -145,9 +145,9 @@ pub fn read_yaml_document(bytes: &[u8], number: usize) -> Result<Items, FileErro
 
 /// The items of a YAML file with numbers that are stored as strings, such as `9.90`. `document` is as for [`read_yaml_document`].
 pub fn yaml_numbers_as_strings(bytes: &[u8], document: Option<usize>) -> Result<Vec<String>, FileError> {
-    let text = decode(bytes).map_err(FileError)?;
-    let stored = yaml::read(&text, document).map_err(FileError)?;
-    let without = yaml::read_without_kept_numbers(&text, document).map_err(FileError)?;
+    let text = decode(bytes).map_err(FileError::of_encoding)?;
+    let stored = yaml::read(&text, document)?;
+    let without = yaml::read_without_kept_numbers(&text, document)?;
     let pairs = leaves(&stored.items).into_iter().zip(leaves(&without.items));
     Ok(pairs.filter(|(stored, without)| stored != without).map(|((path, _), _)| path.join(".")).collect())
 }

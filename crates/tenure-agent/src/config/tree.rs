@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::{Map, Number, Value};
 use sha2::{Digest, Sha256};
+use tenure_text::TextError;
 use tenure_text::node::{Content, Entry, Node, Precedence};
 
 /// Readers parse at most 128 levels of nesting, and the history adds some.
@@ -13,19 +14,19 @@ const DEPTH_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 4096;
 
 /// What a value without quotes means in a format. It gets the node and its text.
-pub type Plain = fn(&Node, &str) -> Result<Value, String>;
+pub type Plain = fn(&Node, &str) -> Result<Value, TextError>;
 
 pub fn from_json(text: &str) -> Result<Value, String> {
-    value(&tenure_text::json::read(text)?, json_plain)
+    Ok(value(&tenure_text::json::read(text)?, json_plain)?)
 }
 
-pub fn value(root: &Node, plain: Plain) -> Result<Value, String> {
+pub fn value(root: &Node, plain: Plain) -> Result<Value, TextError> {
     Converter { plain, lines: HashMap::new() }.value(root, Some(&Name::default()), 0)
 }
 
-pub fn check_depth(line: usize, depth: usize) -> Result<(), String> {
+pub fn check_depth(line: usize, depth: usize) -> Result<(), TextError> {
     if depth > DEPTH_MAX {
-        return Err(format!("line {line}: values are nested more than {DEPTH_MAX} levels deep"));
+        return Err(TextError::at(line, format!("values are nested more than {DEPTH_MAX} levels deep")));
     }
     Ok(())
 }
@@ -51,7 +52,7 @@ impl Name {
 
 impl Converter {
     /// The names of the items in this node begin with `prefix`. It is `None` in a list, because a list is one item.
-    fn value(&mut self, node: &Node, prefix: Option<&Name>, depth: usize) -> Result<Value, String> {
+    fn value(&mut self, node: &Node, prefix: Option<&Name>, depth: usize) -> Result<Value, TextError> {
         check_depth(node.line, depth)?;
         check_tag(node)?;
         match &node.content {
@@ -65,7 +66,7 @@ impl Converter {
         }
     }
 
-    fn entry(&mut self, entry: Entry, prefix: Option<&Name>, depth: usize) -> Result<Value, String> {
+    fn entry(&mut self, entry: Entry, prefix: Option<&Name>, depth: usize) -> Result<Value, TextError> {
         let Entry { name, key, value } = entry;
         check_tag(key)?;
         if key.plain().is_some() && name.starts_with(tenure_text::is_blank) {
@@ -91,7 +92,7 @@ impl Converter {
 }
 
 /// Tags such as `!vault` or `!include` ask the reader to compute the value.
-fn check_tag(node: &Node) -> Result<(), String> {
+fn check_tag(node: &Node) -> Result<(), TextError> {
     match node.tag.as_deref() {
         Some("!!binary") => {
             Err(node.error("this !!binary is not UTF-8 text; remove the tag to store it in base64"))
@@ -106,7 +107,7 @@ fn check_tag(node: &Node) -> Result<(), String> {
 }
 
 /// A number that 64 bits cannot hold keeps its digits as a string.
-pub fn json_plain(node: &Node, text: &str) -> Result<Value, String> {
+pub fn json_plain(node: &Node, text: &str) -> Result<Value, TextError> {
     match serde_json::from_str(text) {
         Ok(Value::Number(number)) if !is_exact(&number, text) => Ok(text.into()),
         Ok(value) => Ok(value),
@@ -114,7 +115,7 @@ pub fn json_plain(node: &Node, text: &str) -> Result<Value, String> {
     }
 }
 
-pub fn not_a_number(node: &Node, text: &str) -> String {
+pub fn not_a_number(node: &Node, text: &str) -> TextError {
     node.error(format!("{text} is not a number in JSON; write it in quotes"))
 }
 

@@ -273,7 +273,7 @@ pub fn lease_state(lease: &leases::Lease) -> &'static str {
     LEASE_STATES.iter().find(|(_, state)| *state == lease.state()).map_or("unknown", |(name, _)| name)
 }
 
-/// The key that names a lease without a holder. Older servers return it only among all keys.
+/// The key that names a lease without a holder. Some responses have it only among all keys.
 pub fn first_key(lease: &leases::Lease) -> Option<Text> {
     let key = if lease.first_key.is_empty() { lease.keys.first()? } else { &lease.first_key };
     lease.holder.is_empty().then(|| Text(key.clone()))

@@ -132,7 +132,7 @@ async fn answer(roster: Rc<Roster>, mut stream: Link, caller: SocketAddr, must_c
         // The other end waits for this member's hello, so it gets no answer.
         Ok(pb::Purpose::CallBack) => return roster.called_back(&hello, stream),
         Ok(pb::Purpose::Unknown) => refuse("it requests something that this version does not support"),
-        Err(why) => refuse(&why),
+        Err(why) => pb::Refusal { other_cluster: roster.me.is_of_other_cluster(&hello), ..refuse(&why) },
     };
     roster.log_refused(caller, &refusal.why);
     if hello.cluster == roster.me.cluster && ![0, roster.me.member.0].contains(&hello.to) {

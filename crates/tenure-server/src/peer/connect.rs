@@ -41,9 +41,9 @@ pub(super) enum DialError {
 }
 
 impl DialError {
-    /// Whether a member of another cluster listens there. Refusals have their cause only as text.
+    /// Whether a member of another cluster listens there.
     pub(super) fn is_of_other_cluster(&self) -> bool {
-        matches!(self, DialError::Refused { refusal, .. } if refusal.why.starts_with("it belongs to cluster"))
+        matches!(self, DialError::Refused { refusal, .. } if refusal.other_cluster)
     }
 
     /// Whether nothing listens there.

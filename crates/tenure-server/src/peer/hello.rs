@@ -102,6 +102,10 @@ impl Me {
         })
     }
 
+    pub(super) fn is_of_other_cluster(&self, hello: &pb::Hello) -> bool {
+        hello.cluster != self.cluster && !(hello.purpose() == pb::Purpose::Members && hello.cluster == 0)
+    }
+
     /// Whether the hello is meant for this member and comes from the same cluster. The error is for the log and for the caller.
     pub(super) fn validate(&self, hello: &pb::Hello) -> Result<pb::Purpose, String> {
         if hello.format != FORMAT {
@@ -112,7 +116,7 @@ impl Me {
         }
         let purpose = hello.purpose();
         let may_not_know = purpose == pb::Purpose::Members;
-        if hello.cluster != self.cluster && !(may_not_know && hello.cluster == 0) {
+        if self.is_of_other_cluster(hello) {
             return Err(format!(
                 "it belongs to cluster {:016x}, but this is a member of cluster {:016x}. If it should join this \
                  cluster, its directory was created for another one (with another --initial-cluster or token, or \

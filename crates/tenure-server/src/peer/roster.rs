@@ -143,7 +143,7 @@ impl Caller {
             "this process of member {member} (start {later} of its directory) was started on a copy of the directory: \
              another one (start {own}) is connected. To use this copy instead, stop the other process first"
         );
-        pb::Refusal { why, for_good: true, unless_led: false }
+        pb::Refusal { why, for_good: true, unless_led: false, other_cluster: false }
     }
 }
 
@@ -181,7 +181,7 @@ impl Roster {
 
     /// Whether another member's refusal means that this member must stop. If so, tells the loop. Refusals from guests do not count.
     pub(super) fn is_final(&self, by: MemberId, refusal: &pb::Refusal) -> bool {
-        let pb::Refusal { why, for_good, unless_led } = refusal;
+        let pb::Refusal { why, for_good, unless_led, .. } = refusal;
         if !for_good || !self.is_known(by) {
             return false;
         }
@@ -450,7 +450,7 @@ impl Roster {
              directory and --initial-cluster-state=existing",
             self.me.cluster
         );
-        pb::Refusal { why, for_good: true, unless_led: true }
+        pb::Refusal { why, for_good: true, unless_led: true, other_cluster: false }
     }
 
     /// All members; `None` while this member does not know them.
@@ -518,5 +518,5 @@ fn superseded(member: MemberId, incarnation: u64, newer: u64) -> pb::Refusal {
          processes used copies of it. Use the directory of the other process. If it is lost, remove the member and \
          add it again"
     );
-    pb::Refusal { why, for_good: true, unless_led: false }
+    pb::Refusal { why, for_good: true, unless_led: false, other_cluster: false }
 }

@@ -463,6 +463,7 @@ fn invalid_callers_get_a_reason_and_do_not_affect_others() {
         let (mut raw, answer) = Raw::call(&a, &hello);
         let refusal = refusal(answer);
         assert!(refusal.why.contains(why) && !refusal.for_good, "{refusal:?}");
+        assert_eq!(refusal.other_cluster, hello.cluster == 0xc2);
         assert_eq!(raw.take(), None);
     }
     // If the first message is not a hello, the connection is closed without an answer.
@@ -611,7 +612,8 @@ fn a_caller_that_is_not_known_yet_is_heard_and_answered() {
     let (mut back, _) = accept(&listener, 4);
     a.expect(Heard::Connected(4));
     // An unknown member cannot stop this one.
-    let stop = pb::Refusal { why: "stop".to_owned(), for_good: true, unless_led: false };
+    let stop =
+        pb::Refusal { why: "stop".to_owned(), for_good: true, unless_led: false, other_cluster: false };
     back.put(&pb::Answer { answer: Some(pb::answer::Answer::Refusal(stop)) }.encode_to_vec());
     a.expect(Heard::Lost { member: 4, refused: false });
     let _back = accept(&listener, 4);

@@ -6,6 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
 use super::lenient::add_spaces;
+use crate::TextError;
 use crate::node::{Content, DEPTH_MAX, Node};
 
 /// Ten lines with aliases can stand for gigabytes. This is eight times the size of the largest configuration set.
@@ -18,7 +19,7 @@ const NODE_BYTES: usize = 8;
 const REPARSED_BYTES_MAX: usize = 16 << 20;
 
 /// The documents of a text, up to the first one that is invalid.
-pub fn read(text: &str) -> Vec<Result<Node, String>> {
+pub fn read(text: &str) -> Vec<Result<Node, TextError>> {
     let mut text = Cow::Borrowed(text);
     let mut reparsed_bytes = 0;
     loop {
@@ -42,19 +43,20 @@ pub fn read(text: &str) -> Vec<Result<Node, String>> {
     }
 }
 
-fn explain(text: &str, error: &ScanError) -> String {
+fn explain(text: &str, error: &ScanError) -> TextError {
     let line = error.marker().line();
     let why = error.info();
     // The parser may report the start of the value before the tab.
     let mut from_there = (1..).zip(text.lines()).skip(line.saturating_sub(1));
     match from_there.find(|(_, line)| line.trim_start_matches(' ').starts_with('\t')) {
         Some((tabbed, _)) if tabbed == line || why.contains("a tab") => {
-            format!("line {tabbed} is indented with a tab; YAML allows only spaces ({why})")
+            let message = format!("line {tabbed} is indented with a tab; YAML allows only spaces ({why})");
+            TextError { line: Some(tabbed), message }
         }
         _ if why.ends_with("indentation in quoted scalar") => {
-            format!("line {line}: the closing quote is missing, or the lines before it are not indented")
+            TextError::at(line, "the closing quote is missing, or the lines before it are not indented")
         }
-        _ => format!("line {line}: {why}"),
+        _ => TextError::at(line, why),
     }
 }
 

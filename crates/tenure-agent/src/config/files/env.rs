@@ -3,6 +3,7 @@
 //!
 //! The functions that read take the rest of the file, and remove from it what they have read.
 
+use tenure_text::TextError;
 use tenure_text::{is_blank, unix_lines};
 
 use super::flat::is_variable;
@@ -11,13 +12,13 @@ use crate::config::document::Document;
 const UNCLOSED: &str = "the closing quote is missing";
 const BACKSLASH: &str = "programs read this backslash differently; put the value in single quotes";
 
-pub fn read(text: &str) -> Result<Document, String> {
+pub fn read(text: &str) -> Result<Document, TextError> {
     let mut items = Vec::new();
     let mut rest = text;
     let mut lines_end_with_cr = false;
     while !rest.is_empty() {
         let start = text.len() - rest.len();
-        let with_line = |why| format!("line {}: {why}", 1 + unix_lines(&text[..start]).matches('\n').count());
+        let with_line = |why| TextError::at(1 + unix_lines(&text[..start]).matches('\n').count(), why);
         let mut found = assignment(&mut rest).map_err(with_line)?;
         // A carriage return in quotes is part of the value, unless the editor ends all lines with one.
         let lines = &text[start..text.len() - rest.len()];

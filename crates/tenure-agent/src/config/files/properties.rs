@@ -1,10 +1,12 @@
 //! The files of `java.util.Properties`. We do not use the crate java-properties, because it refuses surrogate pairs such as `\uD83D\uDE00`.
 
+use tenure_text::TextError;
+
 use crate::config::document::Document;
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
-pub fn read(text: &str) -> Result<Document, String> {
+pub fn read(text: &str) -> Result<Document, TextError> {
     let mut items = Vec::new();
     // Files that were joined have byte order marks in the middle.
     let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim_start_matches(BLANKS));
@@ -20,7 +22,7 @@ pub fn read(text: &str) -> Result<Document, String> {
             joined += line;
         }
         let [name, value] =
-            split(&joined).map(|part| unescape(part).map_err(|why| format!("line {number}: {why}")));
+            split(&joined).map(|part| unescape(part).map_err(|why| TextError::at(number, why)));
         items.push((name?, value?.into()));
     }
     Ok(Document::of_pairs(items))

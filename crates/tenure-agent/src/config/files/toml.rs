@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use serde_json::Value;
+use tenure_text::TextError;
 use tenure_text::node::{Content, Lines, Node};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -15,17 +16,17 @@ use crate::config::{
     tree,
 };
 
-pub fn read(text: &str) -> Result<Document, String> {
+pub fn read(text: &str) -> Result<Document, TextError> {
     let lines = Lines::new(text);
     let table = DeTable::parse(text).map_err(|error| match error.span() {
-        Some(span) => format!("line {}: {}", lines.at(span.start), error.message()),
-        None => error.message().to_owned(),
+        Some(span) => TextError::at(lines.at(span.start), error.message()),
+        None => error.message().to_owned().into(),
     })?;
     let root = Spanned::new(table.span(), DeValue::Table(table.into_inner()));
     nested::document(&node(&root, text, &lines, 0)?, tree::json_plain)
 }
 
-fn node(value: &Spanned<DeValue>, text: &str, lines: &Lines, depth: usize) -> Result<Node, String> {
+fn node(value: &Spanned<DeValue>, text: &str, lines: &Lines, depth: usize) -> Result<Node, TextError> {
     let line = lines.at(value.span().start);
     tree::check_depth(line, depth)?;
     let child = |value| node(value, text, lines, depth + 1);
@@ -46,7 +47,7 @@ fn node(value: &Spanned<DeValue>, text: &str, lines: &Lines, depth: usize) -> Re
                 let name = Content::Text((**key.get_ref()).into());
                 Ok((Node::new(lines.at(key.span().start), name), child(value)?))
             });
-            Content::Map(pairs.collect::<Result<_, String>>()?)
+            Content::Map(pairs.collect::<Result<_, TextError>>()?)
         }
     };
     Ok(Node::new(line, content))

@@ -1,18 +1,22 @@
 //! Reads a YAML file for a configuration set: selects one of its documents, and decides the type of each unquoted value.
 
 use serde_json::{Number, Value};
+use tenure_text::TextError;
 use tenure_text::{node::Node, yaml};
 
-use super::nested;
+use super::{
+    error::{FileError, FileErrorKind},
+    nested,
+};
 use crate::config::{document::Document, tree};
 
 /// Reads the document with this number, or else the only one that is not empty.
-pub fn read(text: &str, number: Option<usize>) -> Result<Document, String> {
+pub fn read(text: &str, number: Option<usize>) -> Result<Document, FileError> {
     read_as(text, number, plain)
 }
 
 /// Like [`read`], but numbers that would become strings are `null`.
-pub fn read_without_kept_numbers(text: &str, number: Option<usize>) -> Result<Document, String> {
+pub fn read_without_kept_numbers(text: &str, number: Option<usize>) -> Result<Document, FileError> {
     read_as(text, number, |node, text| match plain(node, text)? {
         Value::String(_) if is_number(text) => Ok(Value::Null),
         value => Ok(value),
@@ -25,26 +29,27 @@ fn is_number(text: &str) -> bool {
     has_digits && (yaml::integer(text).is_some() || text.parse::<f64>().is_ok())
 }
 
-fn read_as(text: &str, number: Option<usize>, plain: tree::Plain) -> Result<Document, String> {
+fn read_as(text: &str, number: Option<usize>, plain: tree::Plain) -> Result<Document, FileError> {
     let documents = yaml::read(text).into_iter().collect::<Result<Vec<_>, _>>()?;
     let count = documents.len();
     if let Some(number) = number.filter(|number| !(1..=count).contains(number)) {
-        return Err(format!(
-            "there is no document {number}; the file has {count}, and the first is number 1"
-        ));
+        let why = format!("there is no document {number}; the file has {count}, and the first is number 1");
+        return Err(TextError::from(why).into());
     }
     let mut chosen = (1..)
         .zip(&documents)
         .filter(|(this, document)| !document.is_null() && number.is_none_or(|number| number == *this));
     match (chosen.next(), chosen.next()) {
         (None, _) => Ok(Document::default()),
-        (Some((_, document)), None) => nested::document(document, plain),
-        (_, Some((number, document))) => Err(document
-            .error(format!("this is document {number} of {count}; choose one with --document NUMBER"))),
+        (Some((_, document)), None) => Ok(nested::document(document, plain)?),
+        (_, Some((number, document))) => {
+            let why = format!("this is document {number} of {count}; choose one with --document NUMBER");
+            Err(FileError { kind: FileErrorKind::SeveralDocuments, error: document.error(why) })
+        }
     }
 }
 
-fn plain(node: &Node, text: &str) -> Result<Value, String> {
+fn plain(node: &Node, text: &str) -> Result<Value, TextError> {
     if matches!(text.trim_start_matches(['+', '-']), ".inf" | ".Inf" | ".INF" | ".nan" | ".NaN" | ".NAN") {
         return Err(tree::not_a_number(node, text));
     }

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use hyper::header::HeaderValue;
-use tenure_agent::config::{ConfigError, ConfigSet, Document, Order, files::FileFormat, items::Items};
+use tenure_agent::config::{
+    ConfigError, ConfigSet, Document, Order,
+    files::{FileErrorKind, FileFormat},
+    items::Items,
+};
 
 use crate::{
     http::call::{BODY_BYTES_MAX, Builder, Call, Response, content, invalid_parameter, json},
-    problem::{Problem, Result},
+    problem::{Place, Problem, Result},
 };
 
 /// In the formats other than JSON, each value and each level of nesting needs one of these characters.
@@ -36,7 +40,13 @@ pub(super) async fn read(call: &mut Call) -> Result<(Document, bool)> {
     }
     let parse = move || format.read_ordered(&bytes, document);
     let file = if format == FileFormat::Json { parse() } else { call.agent.compute(parse).await? };
-    let file = file.map_err(|error| Problem::invalid(format!("the body: {error}")))?;
+    let file = file.map_err(|error| {
+        Problem::invalid(format!("the body: {error}")).at(match error.kind() {
+            FileErrorKind::Encoding => Some(Place::Encoding),
+            FileErrorKind::SeveralDocuments => Some(Place::SeveralDocuments),
+            FileErrorKind::Content => error.line().map(Place::Line),
+        })
+    })?;
     // A file with only comments must not remove all items.
     if file.items.is_empty() && format != FileFormat::Json && call.query.text("convert").is_none() {
         return Err(Problem::invalid("the body contains no items"));

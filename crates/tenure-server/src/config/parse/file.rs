@@ -53,24 +53,26 @@ fn read(values: &mut Values, path: &str, bytes: &[u8], layout: Layout) -> Result
             Err(_) if has_anchor(value) => {
                 values
                     .warnings
-                    .push(key.error(format!("{name} is not a setting; only its anchors are used")));
+                    .push(key.error(format!("{name} is not a setting; only its anchors are used")).into());
                 continue;
             }
             Err(error) if layout == Layout::Etcd && !UNSUPPORTED.contains(&name.as_str()) => {
-                values.warnings.push(key.error(format!("ignored, as in etcd: {error}")));
+                values.warnings.push(key.error(format!("ignored, as in etcd: {error}")).into());
                 continue;
             }
             Err(error) => {
-                values.errors.push(key.error(error));
+                values.errors.push(key.error(error).into());
                 continue;
             }
         };
         if let Some(tag) = value.tag.as_ref().filter(|_| value.plain().is_none()) {
-            values.warnings.push(key.error(format!("as in etcd, the tag {tag} has no effect")));
+            values.warnings.push(key.error(format!("as in etcd, the tag {tag} has no effect")).into());
         }
         let text = match seen.insert(place, (name.clone(), key.line)) {
             Some((_, line)) if layout == Layout::Etcd => {
-                values.warnings.push(key.error(format!("{written} replaces the value in line {line}")));
+                values
+                    .warnings
+                    .push(key.error(format!("{written} replaces the value in line {line}")).into());
                 values.take(place);
                 flag_text(FLAGS[place].kind, &name, value)
             }
@@ -83,12 +85,14 @@ fn read(values: &mut Values, path: &str, bytes: &[u8], layout: Layout) -> Result
         };
         // A template leaves it empty if its variable is unset. etcd's sample file has no value at all.
         if FLAGS[place].name == "data-dir" && value.text() == Some("") && !value.is_null() {
-            values.hazards.push(key.error(format!("{written} is empty; give it a path, or remove it")));
+            values
+                .hazards
+                .push(key.error(format!("{written} is empty; give it a path, or remove it")).into());
         }
         match text {
             Ok(Some(text)) => values.set(place, &text, format!("{name} in {path}:{}", key.line)),
             Ok(None) => {}
-            Err(error) => values.errors.push(key.error(error)),
+            Err(error) => values.errors.push(key.error(error).into()),
         }
     }
     Ok(())
@@ -102,7 +106,7 @@ fn without_repeats(node: &Node, warnings: &mut Vec<String>) -> Node {
     for (at, (key, value)) in pairs.iter().enumerate() {
         let name = key.text().unwrap_or_default();
         if name != "<<" && last[&key.text()] != at {
-            warnings.push(key.error(format!("ignored, as in etcd: {name} is set again below")));
+            warnings.push(key.error(format!("ignored, as in etcd: {name} is set again below")).into());
         } else if section(name).is_some() {
             kept.push((key.clone(), without_repeats(value, warnings)));
         } else {
@@ -115,7 +119,7 @@ fn without_repeats(node: &Node, warnings: &mut Vec<String>) -> Node {
 /// The entries of the file and of its sections, with the names of their flags.
 fn settings(root: &Node) -> Result<Vec<(String, Entry<'_>)>, String> {
     if !matches!(root.content, Content::Map(_)) {
-        return Err(root.error("write the settings as `name: value`, with a space after each colon"));
+        return Err(root.error("write the settings as `name: value`, with a space after each colon").into());
     }
     let name = |entry: Entry| tenure_text::value(entry.name).to_ascii_lowercase();
     let mut settings = Vec::new();

@@ -15,7 +15,7 @@ use tenure_server::config::{Host, ListenUrl};
 use tokio::process::{Child, Command};
 
 use super::{ports::Ports, settings::Shared};
-use crate::{child::processes::Process, os};
+use crate::{child::processes::Process, os, print::shell};
 
 pub struct Member {
     pub name: String,
@@ -94,7 +94,8 @@ impl Member {
         let name = env::args_os().next().and_then(|name| name.into_string().ok()).filter(is_in_path);
         let program = name.map(PathBuf::from).or_else(|| env::current_exe().ok());
         let program = program.unwrap_or_else(|| "tenure".into());
-        format!("{} serve --config-file {}", shell_word(&program), shell_word(&self.config_file()))
+        let word = |path: &Path| shell::quoted(path.as_os_str().as_encoded_bytes());
+        format!("{} serve --config-file {}", word(&program), word(&self.config_file()))
     }
 
     /// Notices if the member has exited or was restarted, and describes that.
@@ -149,12 +150,6 @@ pub fn server_in(data_dir: &Path) -> Option<Process> {
 
 fn url(port: u16) -> ListenUrl {
     ListenUrl::Tcp { host: Host::Ip(Ipv4Addr::LOCALHOST.into()), port, is_tls: false }
-}
-
-fn shell_word(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]
