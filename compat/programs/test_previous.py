@@ -132,7 +132,7 @@ def test_each_command_has_a_case(new: Path) -> None:
 
 
 def test_each_route_of_the_agent_has_a_case() -> None:
-    paths = yaml.safe_load((CRATES / "tenure-agent/src/serve/openapi.yaml").read_text())["paths"]
+    paths = yaml.safe_load((CRATES / "tenure-daemon/src/openapi.yaml").read_text())["paths"]
     routes = {(method.upper(), path) for path, methods in paths.items() for method in methods if method != "parameters"}
     assert ("GET", "/health") in routes
     for request in compared(r"\bapi ([A-Z]+) ([^ ?]+)"):

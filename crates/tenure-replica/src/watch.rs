@@ -268,7 +268,7 @@ impl Hub {
 
     /// Asserts that everything that was applied is published.
     fn check_present(&mut self, state: &State) {
-        if self.watchers.len() == 0 {
+        if self.watchers.is_empty() {
             // Without watchers, nothing needs to be published. So a member need not publish its whole history when it starts.
             self.revision = state.revision();
         }

@@ -304,7 +304,7 @@ impl Driver {
                 });
             }
             ids.push(id);
-            self.leases.insert(id, granted.into());
+            self.leases.insert(id, granted);
         }
         Ok(json!({"ids": ids}))
     }

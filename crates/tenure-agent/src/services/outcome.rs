@@ -1,7 +1,7 @@
 //! The result of a health check, and its stored form. Only this file knows how warnings are encoded.
 //!
 //! The stored formats have no field for warnings, and all versions must read them. So a warning is stored as a healthy result whose output
-//! begins with [`MARK`]. If the output of a passing check begins like that, it is stored with a space in front. No other output has one.
+//! begins with `MARK`. If the output of a passing check begins like that, it is stored with a space in front. No other output has one.
 
 use serde::{Deserialize, Serialize};
 

@@ -38,7 +38,7 @@ impl Hub {
         let from = first.record.at.main;
         let to = last.record.at.main;
         assert!(
-            self.watchers.len() == 0 || (from > before && to <= self.revision),
+            self.watchers.is_empty() || (from > before && to <= self.revision),
             "published {from} to {to}, but the present went from {before} to {}",
             self.revision
         );

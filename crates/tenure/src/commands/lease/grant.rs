@@ -42,7 +42,7 @@ pub async fn grant(client: &Client, args: cli::Grant, out: &mut Out) -> Result<(
         || holder_only;
     // With an ID, the command fails if the lease exists, even if it is the same. Only etcd's API does that.
     if let (Some(id), Some(ttl), false) = (id, ttl, needs_tenure) {
-        return print_seconds(&client.grant_as(id, rounded_up(ttl)).await?.into(), out);
+        return print_seconds(&client.grant_as(id, rounded_up(ttl)).await?, out);
     }
     let id = id.unwrap_or(LeaseId(0));
     let lease = NewLease {
