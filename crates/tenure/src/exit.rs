@@ -193,11 +193,9 @@ mod tests {
         assert_eq!(code_of(ClientError::OtherCluster { endpoint: String::new(), known: 1, found: 2 }), 1);
         assert_eq!(code_of(server(Code::NotFound)), 3);
         assert_eq!(code_of(server(Code::FailedPrecondition)), 4);
-        let message = "etcdserver: role name not found".to_owned();
-        assert_eq!(
-            code_of(ClientError::Server { code: Code::FailedPrecondition, message: message.into() }),
-            3
-        );
+        let status = tonic::Status::failed_precondition("etcdserver: role name not found");
+        let message = tenure_client::error::Explanation::of_status(&status);
+        assert_eq!(code_of(ClientError::Server { code: status.code(), message }), 3);
         assert_eq!(code_of(server(Code::Unavailable)), 69);
         assert_eq!(code_of(server(Code::OutOfRange)), 1);
         assert_eq!(code_of(io::Error::from(io::ErrorKind::BrokenPipe)), 0);

@@ -34,9 +34,7 @@ pub fn bare_lease_id(name: &[u8]) -> Option<LeaseId> {
 /// The last line that is printed after an error.
 pub fn of(error: &anyhow::Error) -> Option<&'static str> {
     if error.chain().any(is_denial) {
-        return Some(
-            "`tenure user get NAME --detail` shows what a user may do, and `tenure role allow` grants more",
-        );
+        return of_reason(Reason::PermissionDenied);
     }
     of_client(error.downcast_ref()?)
 }
@@ -70,8 +68,11 @@ fn of_client(error: &ClientError) -> Option<&'static str> {
     }
 }
 
-fn of_reason(reason: Reason) -> Option<&'static str> {
+pub fn of_reason(reason: Reason) -> Option<&'static str> {
     Some(match reason {
+        Reason::PermissionDenied => {
+            "`tenure user get NAME --detail` shows what a user may do, and `tenure role allow` grants more"
+        }
         Reason::StoreFull => {
             "if the quota or the memory of a member is used up: delete keys, then `tenure compact`. If a disk is full: free \
              space on it. `tenure status` shows the alarm. If it stays although there is room, run `tenure alarm disarm`"

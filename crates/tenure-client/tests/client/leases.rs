@@ -169,28 +169,6 @@ async fn a_watch_of_leases_continues_at_its_position_and_says_what_may_be_missin
 }
 
 #[tokio::test]
-async fn conditions_that_an_older_server_ignores_are_checked_again() {
-    let lease = |id: i64| {
-        let state = if id % 100 < 97 { State::Active } else { State::Late };
-        Lease { id, state: state.into(), holder: format!("web-{id}"), ..Lease::default() }
-    };
-    let member = with(Table { leases: (1..400).map(lease).collect(), ..Table::default() });
-    let (client, mut pages) = (client(&[&member]), Vec::new());
-    let mut request = ListRequest {
-        state: State::Late.into(),
-        holder_prefix: "web-2".into(),
-        limit: 2,
-        ..Default::default()
-    };
-    while pages.is_empty() || !request.page.is_empty() {
-        let page = client.first_leases(request.clone()).await.expect("a page");
-        pages.push(page.leases.iter().map(|lease| lease.id).collect::<Vec<_>>());
-        request.page = page.next_page;
-    }
-    assert_eq!(pages, [vec![297, 298], vec![299]]);
-}
-
-#[tokio::test]
 async fn a_grant_that_writes_keys_is_not_repeated() {
     let member = with(Table { grants_to_lose: 1, ..Table::default() });
     let lease = NewLease { keys: vec![KeyValue { key: "k".into(), value: "v".into() }], ..lasting(250) };

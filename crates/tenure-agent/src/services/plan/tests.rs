@@ -123,8 +123,8 @@ fn an_outage_is_reported_only_if_the_instance_is_not_listed() {
     assert!(round_state(Owner).after_error(&outage, true).is_some());
     assert!(round_state(Newcomer).after_error(&outage, false).is_some());
 
-    let why = "etcdserver: permission denied".to_owned();
-    let refusal = ClientError::Server { code: Code::PermissionDenied, message: why.clone().into() };
-    let error = Some(tenure_client::error::Explanation::new(Reason::PermissionDenied, why));
+    let why = tenure_client::error::Explanation::new(Reason::PermissionDenied, "permission denied");
+    let refusal = ClientError::Server { code: Code::PermissionDenied, message: why.clone() };
+    let error = Some(why);
     assert_eq!(round_state(Owner).after_error(&refusal, false), Some(Status::Registering { error }));
 }

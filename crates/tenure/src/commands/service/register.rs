@@ -12,6 +12,7 @@ use anyhow::Result;
 use rustix::process::Signal;
 use tenure_agent::services::{self, Registration, Services, Status};
 use tenure_client::Client;
+use tenure_client::error::Explanation;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -24,6 +25,7 @@ use crate::{
     commands::{CLEANUP_TIMEOUT, host_name},
     duration::show,
     exit::{self, Failure},
+    hint,
     print::{self, shown},
 };
 
@@ -180,7 +182,7 @@ struct StatusReporter {
     endpoint: String,
     status: watch::Receiver<Status>,
     /// The errors that were printed since it was last registered.
-    warned: Vec<tenure_client::error::Explanation>,
+    warned: Vec<Explanation>,
 }
 
 impl StatusReporter {
@@ -201,6 +203,9 @@ impl StatusReporter {
                     if self.warned.len() < WARNINGS_MAX && !self.warned.contains(&error) =>
                 {
                     print::warn(&format!("{name} is not registered now: {error}; retrying"));
+                    if let Some(hint) = error.reason().and_then(hint::of_reason) {
+                        print::note(&format!("hint: {hint}"));
+                    }
                     self.warned.push(error);
                 }
                 Status::Registering { .. } => {}
