@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tenure_client::{
     ClientError, Hold, LeaseId, Loss,
-    leases::{KeyValue, Lease, ListRequest, NewLease, State, WatchRequest},
+    leases::{KeyValue, Lease, NewLease, State, WatchRequest},
 };
 use tenure_proto::leases::WatchResponse;
 use tokio::sync::oneshot;

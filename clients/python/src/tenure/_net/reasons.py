@@ -1,6 +1,7 @@
 """Turns the errors of servers and of gRPC into those of this library. No other file reads their messages.
 
-etcd's API has few codes, so its messages are fixed, and Tenure sends the same ones. Tenure's own errors name their reason in a trailer.
+etcd's API has few codes, so its messages are fixed, and Tenure sends the same ones.
+Tenure's own errors name their reason in a trailer.
 """
 
 import re
