@@ -300,7 +300,8 @@ def _status(event: events.Event) -> Status | None:
     if isinstance(event, events.ResponseReceived | events.TrailersReceived):
         headers = dict(event.headers)
         if (code := headers.get(b"grpc-status", b"")).isdigit():
-            return Status(int(code), unquote(headers.get(b"grpc-message", b"")), reason=headers.get(b"tenure-reason", b""))
+            message = unquote(headers.get(b"grpc-message", b""))
+            return Status(int(code), message, reason=headers.get(b"tenure-reason", b""))
         if (http := headers.get(b":status", b"200")) != b"200":
             return Status(_CODE_OF_HTTP.get(http, Code.UNAVAILABLE), f"HTTP status {http.decode(errors='replace')}")
         if isinstance(event, events.ResponseReceived) and b"grpc" not in headers.get(b"content-type", b""):
