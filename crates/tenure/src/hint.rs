@@ -1,6 +1,9 @@
 //! Hints that are printed after an error. The server's messages must stay as they are, because etcd's clients match on them. So the advice
 //! is on a separate line.
 
+use std::error::Error;
+
+use anyhow::anyhow;
 use tenure_agent::{
     config::ConfigError, cron::CronError, services::ServiceError, web_session::WebSessionError,
 };
@@ -31,7 +34,24 @@ pub fn bare_lease_id(name: &[u8]) -> Option<LeaseId> {
     str::from_utf8(name).ok().filter(|name| !name.contains('/'))?.parse().ok()
 }
 
-/// The last line that is printed after an error.
+/// Prints the error with which a command has failed, and its hint.
+pub fn print(error: &anyhow::Error) {
+    let missing = error.chain().filter_map(of_cluster).find_map(ClientError::missing_permission);
+    let hint = if let Some(missing) = missing {
+        // The error ends with these words. They move to the hint, so that the first line is the server's message.
+        let need = format!("you need {}", print::shown(missing.as_bytes()));
+        print::error(&anyhow!("{}", format!("{error:#}").trim_end_matches(&format!("; {need}"))));
+        Some(format!("{need}; see `tenure role allow` and `tenure user grant-role`"))
+    } else {
+        print::error(error);
+        of(error).map(str::to_owned)
+    };
+    if let Some(hint) = hint {
+        print::note(&format!("hint: {hint}"));
+    }
+}
+
+/// The advice for this kind of error.
 pub fn of(error: &anyhow::Error) -> Option<&'static str> {
     if error.chain().any(is_denial) {
         return of_reason(Reason::PermissionDenied);
@@ -39,18 +59,22 @@ pub fn of(error: &anyhow::Error) -> Option<&'static str> {
     of_client(error.downcast_ref()?)
 }
 
-/// The libraries wrap this error in their own.
-fn is_denial(error: &(dyn std::error::Error + 'static)) -> bool {
+fn is_denial(error: &(dyn Error + 'static)) -> bool {
+    matches!(error.downcast_ref(), Some(ConfigError::ParentDenied { .. }))
+        || of_cluster(error).is_some_and(ClientError::is_permission_denied)
+}
+
+/// The libraries wrap the client's error in their own.
+fn of_cluster<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a ClientError> {
     macro_rules! inside {
         ($($wrapper:ident),*) => {
             $(if let Some($wrapper::Client(inner)) = error.downcast_ref() {
-                return inner.is_permission_denied();
+                return Some(inner);
             })*
         };
     }
     inside!(ConfigError, CronError, LockError, ReportError, ServiceError, WebSessionError);
-    matches!(error.downcast_ref(), Some(ConfigError::ParentDenied { .. }))
-        || error.downcast_ref().is_some_and(ClientError::is_permission_denied)
+    error.downcast_ref()
 }
 
 fn of_client(error: &ClientError) -> Option<&'static str> {

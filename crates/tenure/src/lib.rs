@@ -77,10 +77,7 @@ fn finish(done: anyhow::Result<()>) -> ExitCode {
         Ok(()) => 0,
         Err(error) => {
             if !exit::is_silent(&error) {
-                print::error(&error);
-                if let Some(hint) = hint::of(&error) {
-                    print::note(&format!("hint: {hint}"));
-                }
+                hint::print(&error);
             }
             exit::code(&error)
         }

@@ -7,27 +7,26 @@ use super::{refused, start_with_users, words};
 use crate::harness::{Endpoints, block_on};
 
 #[test]
-fn the_error_names_the_permission_but_no_other_keys() {
+fn the_hint_names_the_permission_but_no_other_keys() {
     let server = start_with_users(&[], &[]);
     server.user("root").done(&words("lease grant 1h --id 7 --on payroll"));
     for (line, missing) in [
-        ("get 订单/ -p", "read permission for 订单/ --prefix\n"),
-        ("watch a/ -p", "read permission for a/ --prefix\n"),
-        ("lock run l/z -- true", "readwrite permission for l/z/ --prefix\n"),
-        ("lock history l/z", "read permission for l/z/ --prefix\n"),
-        ("put k v", "write permission for k\n"),
-        ("config get shop", "read permission for /config/shop\n"),
-        ("user list", "the role root\n"),
-        ("compact 1", "the role root\n"),
+        ("get 订单/ -p", "read permission for 订单/ --prefix;"),
+        ("watch a/ -p", "read permission for a/ --prefix;"),
+        ("lock run l/z -- true", "readwrite permission for l/z/ --prefix;"),
+        ("lock history l/z", "read permission for l/z/ --prefix;"),
+        ("put k v", "write permission for k;"),
+        ("config get shop", "read permission for /config/shop;"),
+        ("user list", "the role root;"),
+        ("compact 1", "the role root;"),
         ("lease keepalive 7 --once", "write permission for all keys of the lease"),
         ("lease revoke 7", "write permission for all keys of lease 0000000000000007"),
     ] {
         let said = refused(&server.user("ann"), &words(line)).1;
         assert!(
-            said.contains(&format!("etcdserver: permission denied; you need {missing}")),
+            said.contains(&format!("etcdserver: permission denied\nhint: you need {missing}")),
             "{line}: {said}"
         );
-        assert!(said.contains("\nhint: `tenure user get"), "{line}: {said}");
         assert!(!said.contains("payroll"), "{said}");
     }
 }

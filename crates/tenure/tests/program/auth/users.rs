@@ -120,18 +120,18 @@ fn once_enabled_all_commands_need_a_login_and_do_what_the_user_may() {
         ("", &["get", "k"][..], "user name is empty\nhint: the cluster requires a login: set --user"),
         ("", &["user", "list"], "user name is empty\n"),
         ("bob", &["get", "k"], "authentication failed, invalid user ID or password\nhint: check --user"),
-        ("ann", &["get", "k"], "permission denied; you need read permission for k\n"),
-        ("ann", &["put", "k", "v"], "permission denied; you need"),
-        ("ann", &["auth", "disable"], "permission denied; you need"),
-        ("ann", &["user", "get", "root"], "permission denied; you need"),
-        ("ann", &["compact", "1"], "permission denied; you need"),
+        ("ann", &["get", "k"], "permission denied\nhint: you need read permission for k;"),
+        ("ann", &["put", "k", "v"], "permission denied\n"),
+        ("ann", &["auth", "disable"], "permission denied\n"),
+        ("ann", &["user", "get", "root"], "permission denied\n"),
+        ("ann", &["compact", "1"], "permission denied\n"),
     ] {
         let (code, said) = refused(&server.user(user), arguments);
         assert_eq!(code, Some(1), "{arguments:?}: {said}");
         assert!(said.starts_with(&format!("error: etcdserver: {why}")), "{user}: {arguments:?}: {said}");
     }
     let (_, said) = refused(&server.user("ann"), &["watch", "k"]);
-    let why = "error: the server ended the watch: etcdserver: permission denied; you need read";
+    let why = "error: the server ended the watch: etcdserver: permission denied\nhint: you need read";
     assert!(said.starts_with(why), "{said}");
     assert_eq!(server.user("root").done(&["put", "k", "v"]), "OK\n");
     // Writing needs no read permission.
