@@ -100,7 +100,8 @@ add_control_files() {
 	put DEBIAN/conffiles <"$root/deploy/debian/conffiles"
 	(cd "$tree" && find usr -type f | sort | xargs md5sum) | put DEBIAN/md5sums
 	cp "$root/deploy/debian/control" debian/
-	dpkg-shlibdeps "$tree/usr/bin/tenure"
+	# Debian's own libraries come first. A compiler that was installed by hand brings a libgcc of no package.
+	dpkg-shlibdeps -l"/lib/$(dpkg-architecture -qDEB_HOST_MULTIARCH)" "$tree/usr/bin/tenure"
 	dpkg-gencontrol -P"$tree"
 }
 
