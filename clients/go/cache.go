@@ -91,7 +91,7 @@ type Cache struct {
 	cluster   uint64
 	historyID string
 	revision  int64
-	// askedAt is when the last linearizable read was sent whose revision the copy has reached.
+	// The copy has all changes that were acknowledged before askedAt.
 	askedAt time.Duration
 	// loadedAt is when the read of all keys was sent.
 	loadedAt time.Duration
@@ -304,7 +304,7 @@ func (c *Cache) run() {
 			case <-ctx.Done():
 			}
 		}()
-		mirror := mirroring{watchdog: c.watchdog}
+		mirror := mirroring{watchdog: c.watchdog, confirm: c.noteHeartbeat}
 		// A strict cache loses its lease if the data is replaced.
 		if !c.isStrict {
 			mirror.keys, mirror.historyID = c.keys, c.historyID
@@ -312,20 +312,31 @@ func (c *Cache) run() {
 		// If an error persists, readers get it from refresh.
 		_ = c.client.watch(ctx, prefixRange(c.prefix), c.cluster, c.reached(), mirror, c.apply)
 		cancel()
-		for pause := retryPause; sleep(c.ctx, pause) && c.load(c.ctx) != nil; {
-			pause = time.Second
+		for pause := retryPause; sleep(c.ctx, jittered(pause)) && c.load(c.ctx) != nil; {
+			pause = min(max(2*pause, time.Second), 4*time.Second)
 		}
 	}
 }
 
-// keepFresh asks the cluster regularly, so that readers need not wait.
+// keepFresh asks the cluster regularly unless heartbeats confirm the copy, so that readers need not wait.
 func (c *Cache) keepFresh(ctx context.Context) {
 	// Two successive attempts may fail before readers must wait.
 	pause := min(max(c.maxAge/3, 50*time.Millisecond), 5*time.Second)
 	for sleep(ctx, pause) {
-		// If an error persists, readers get it too.
-		_ = c.refresh(ctx)
+		c.mu.RLock()
+		isConfirmed := pause >= heartbeatOverdue && now()-c.askedAt < pause
+		c.mu.RUnlock()
+		if !isConfirmed {
+			// If an error persists, readers get it too.
+			_ = c.refresh(ctx)
+		}
 	}
+}
+
+func (c *Cache) noteHeartbeat(at time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.askedAt = max(c.askedAt, at)
 }
 
 func (c *Cache) apply(events []*clientv3.Event, revision int64) bool {

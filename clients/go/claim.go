@@ -22,7 +22,7 @@ import (
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
-// A waiter reads its queue again after rereadMin and a random part of rereadJitter.
+// Without heartbeats, a waiter reads its queue again after rereadMin and a random part of rereadJitter.
 const rereadMin, rereadJitter = 4 * time.Second, time.Second
 
 type claim struct {
@@ -227,13 +227,16 @@ func (c *claim) blockers(ctx context.Context, delay *tenurepb.CallWait) (others 
 	return nil, revision, nil
 }
 
-// await returns when the queue may have changed. It does not rely on the watch: a waiter that misses its turn blocks all others.
+// await returns when the queue may have changed. It does not rely on a silent watch: a waiter that misses its turn blocks all others.
 func (c *claim) await(ctx context.Context, others []*mvccpb.KeyValue, revision int64) error {
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
 	go func() {
 		defer stop()
 		for sleep(watching, rereadMin+rand.N(rereadJitter)) {
+			if c.lease.client.hasHeartbeats() {
+				continue
+			}
 			if latest, _, err := c.blockers(watching, nil); err != nil || !slices.EqualFunc(latest, others, isSameVersion) {
 				return
 			}
@@ -291,7 +294,7 @@ func numberIn(read *pb.RangeResponse) int64 {
 // guard calls lost if the key is deleted after the revision, and before the context ends.
 func (c *claim) guard(ctx context.Context, revision int64, lost func()) {
 	for ctx.Err() == nil {
-		if err := c.lease.client.changed(ctx, revision, c.key); err != nil && !sleep(ctx, probeInterval) {
+		if err := c.lease.client.changed(ctx, revision, c.key); err != nil && !sleep(ctx, jittered(time.Second)) {
 			return
 		}
 		response, err := c.verify(ctx)

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -69,10 +70,12 @@ type Client struct {
 	// calls has a value for each call in progress. answers counts the answered ones.
 	calls   chan struct{}
 	answers atomic.Uint64
-	// streamCount counts the watches and brief waits. While there are any, a goroutine probes their member.
-	streamCount  atomic.Int64
-	isMonitoring atomic.Bool
-	isChecking   atomic.Bool
+	// streamCount counts the watches and brief waits. While there are any, a goroutine probes a member without heartbeats.
+	streamCount atomic.Int64
+	// leaseWatchCount counts the program's own watches of leases.
+	leaseWatchCount atomic.Int64
+	isMonitoring    atomic.Bool
+	isChecking      atomic.Bool
 
 	mu      sync.Mutex
 	members map[string]*member
@@ -120,7 +123,7 @@ func New(etcd *clientv3.Client, options ...Option) (*Client, error) {
 // newClient returns a client that has only its settings.
 func newClient(options []Option) (*Client, error) {
 	c := &Client{timeout: 5 * time.Second, closeTimeout: 10 * time.Second, leases: map[LeaseID]*Lease{}, log: slog.New(defaultHandler{})}
-	c.multiplexes = multiplexesByDefault()
+	c.multiplexes = isOn("TENURE_MULTIPLEX")
 	for _, option := range options {
 		option(c)
 	}
@@ -152,6 +155,9 @@ func (c *Client) start(etcd *clientv3.Client) error {
 	}
 	go c.renewer.run()
 	go c.work()
+	if isOn("TENURE_SPREAD") {
+		go c.keepMovingHome()
+	}
 	stop := context.AfterFunc(etcd.Ctx(), c.shutDown)
 	context.AfterFunc(c.ctx, func() { stop() })
 	return nil
@@ -301,6 +307,9 @@ func sleep(ctx context.Context, pause time.Duration) bool {
 		return true
 	}
 }
+
+// jittered shortens the pause before a retry by up to a half. Many clients fail at the same moment, and must not come back together.
+func jittered(pause time.Duration) time.Duration { return pause - rand.N(pause/2+1) }
 
 // userAgent names this program in `tenure top` and in the logs of servers.
 func userAgent() string {

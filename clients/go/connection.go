@@ -36,6 +36,8 @@ type member struct {
 	// renewals is a connection of its own, so that renewals never wait behind other calls.
 	renewals *link
 	idle     chan *renewalStream
+	// heartbeatDue is the time at which the next heartbeat is overdue.
+	heartbeatDue atomic.Int64
 
 	etcd    clientv3.KV
 	kv      pb.KVClient
@@ -54,8 +56,9 @@ func newMember(c *Client, endpoint string) (*member, error) {
 		return nil, err
 	}
 	calls.conn.Load().Connect()
+	renewals.redialing = calls.redialing
 	m := &member{link: calls, renewals: renewals, idle: make(chan *renewalStream, idleStreamsMax)}
-	m.kv, m.watches, m.leases = pb.NewKVClient(m), pb.NewWatchClient(m), tenurepb.NewLeasesClient(m)
+	m.kv, m.watches, m.leases = pb.NewKVClient(m), heartbeatClient{m}, tenurepb.NewLeasesClient(m)
 	m.etcd = clientv3.NewKVFromKVClient(m.kv, nil)
 	return m, nil
 }
@@ -93,6 +96,8 @@ type link struct {
 	isSuspected atomic.Bool
 	receipts    atomic.Pointer[receipts]
 	multiplexer *multiplex.Multiplexer
+	// redialing is locked while a new connection is tried. The links of a member share it, so that a stall causes few handshakes.
+	redialing *sync.Mutex
 
 	mu       sync.Mutex
 	isClosed bool
@@ -100,7 +105,7 @@ type link struct {
 
 func newLink(c *Client, endpoint string) (*link, error) {
 	conn, err := c.dial(endpoint)
-	l := &link{client: c, endpoint: endpoint, multiplexer: c.newMultiplexer()}
+	l := &link{client: c, endpoint: endpoint, multiplexer: c.newMultiplexer(), redialing: new(sync.Mutex)}
 	l.conn.Store(conn)
 	return l, err
 }
@@ -152,7 +157,6 @@ func (l *link) suspect() {
 	go func() {
 		defer l.isSuspected.Store(false)
 		l.replaceIfSilent()
-		// During an outage, each check opens a connection.
 		sleep(l.client.ctx, silenceMax)
 	}()
 }
@@ -164,12 +168,19 @@ func (l *link) replaceIfSilent() {
 		l.answers.Add(1)
 		return
 	}
+	if !l.redialing.TryLock() {
+		if l.redialing.Lock(); works(hedgeDelay) {
+			l.redialing.Unlock()
+			return
+		}
+	}
 	unused, err := c.dial(l.endpoint)
-	if err != nil {
+	isBetter := err == nil && c.probe(unused, dialTimeout)
+	if l.redialing.Unlock(); err != nil {
 		return
 	}
 	// After a pause or an election, both connections answer. Then the calls on the old one must not be cut off.
-	if c.probe(unused, dialTimeout) && !works(hedgeDelay) {
+	if isBetter && !works(hedgeDelay) {
 		l.mu.Lock()
 		if !l.isClosed {
 			unused = l.conn.Swap(unused)

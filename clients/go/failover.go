@@ -188,7 +188,7 @@ func hedgedAt[T any](outer context.Context, c *Client, p callTimeouts, attempt a
 			}
 			failed()
 			m.suspect()
-			sleep(ctx, min(pause, p.hedgeDelay))
+			sleep(ctx, jittered(min(pause, p.hedgeDelay)))
 			m.reconnect()
 		}
 	}

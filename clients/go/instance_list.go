@@ -188,7 +188,7 @@ func (l *InstanceList) readLate(ctx context.Context) (map[int64]int64, error) {
 
 func (l *InstanceList) followLate(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := l.watchLeases(ctx); !errors.Is(err, context.Canceled) && sleep(ctx, time.Second) && !errors.Is(err, ErrUnavailable) {
+		if err := l.watchLeases(ctx); !errors.Is(err, context.Canceled) && sleep(ctx, jittered(time.Second)) && !errors.Is(err, ErrUnavailable) {
 			l.client.log.Warn("cannot follow the leases of a service", "service", l.service, "error", err)
 		}
 	}
@@ -199,7 +199,7 @@ func (l *InstanceList) watchLeases(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	isFirst := true
-	for changes, err := range l.client.WatchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}) {
+	for changes, err := range l.client.watchLeases(ctx, &tenurepb.WatchRequest{KeyPrefix: []byte(l.prefix())}) {
 		if err != nil {
 			return err
 		} else if !isFirst && !changes.HistoryLost && !changes.Reconnected {

@@ -64,6 +64,15 @@ type LeaseChanges struct {
 // on, none is missed. The watch waits while the cluster is unreachable. It ends with an error: that of the context, or one that
 // retries cannot fix.
 func (c *Client) WatchLeases(ctx context.Context, filter *tenurepb.WatchRequest) iter.Seq2[LeaseChanges, error] {
+	return func(yield func(LeaseChanges, error) bool) {
+		c.leaseWatchCount.Add(1)
+		defer c.leaseWatchCount.Add(-1)
+		c.watchLeases(ctx, filter)(yield)
+	}
+}
+
+// watchLeases lets the client move home. Its caller must list the leases after a reconnect.
+func (c *Client) watchLeases(ctx context.Context, filter *tenurepb.WatchRequest) iter.Seq2[LeaseChanges, error] {
 	type opened struct {
 		tenurepb.Leases_WatchClient
 		first *tenurepb.WatchResponse

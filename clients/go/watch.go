@@ -21,8 +21,8 @@ import (
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
-// probeInterval is how often a client with watches checks that their member answers.
-const probeInterval = 500 * time.Millisecond
+// monitorInterval is how often a client with watches looks whether a heartbeat is overdue.
+const monitorInterval = 500 * time.Millisecond
 
 var (
 	errCompacted    = fmt.Errorf("tenure: the watch cannot continue; read the keys again: %w", rpctypes.ErrCompacted)
@@ -80,6 +80,8 @@ type mirroring struct {
 	keys keyValues
 	// historyID is that of the keys. Without one, a watch with keys cannot resume.
 	historyID string
+	// confirm gets the time in each heartbeat, after the handler.
+	confirm func(time.Duration)
 }
 
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false.
@@ -138,6 +140,9 @@ func (c *Client) watch(
 				if (len(response.Events) > 0 || mirror.watchdog != nil) && !handle(response.Events, revision) {
 					return errWatchStopped
 				}
+				if at, isHeartbeat := confirmedAt(response); isHeartbeat && mirror.confirm != nil {
+					mirror.confirm(at)
+				}
 			}
 			return err
 		}
@@ -191,8 +196,8 @@ func isSameVersion(a, b *mvccpb.KeyValue) bool {
 		bytes.Equal(a.GetKey(), b.GetKey()) && bytes.Equal(a.GetValue(), b.GetValue())
 }
 
-// monitor makes sure that the client notices a member that hangs, until the context of a stream ends. One probe serves all streams. If
-// another member answers it first, they move there.
+// monitor makes sure that the client notices a member that hangs, until the context of a stream ends. It probes the member if
+// a heartbeat is overdue. If another member answers first, all streams move there.
 func (c *Client) monitor(ctx context.Context) { context.AfterFunc(ctx, c.startMonitoring()) }
 
 func (c *Client) startMonitoring() (stop func()) {
@@ -204,9 +209,12 @@ func (c *Client) startMonitoring() (stop func()) {
 }
 
 func (c *Client) probeWhileMonitoring() {
-	for sleep(c.ctx, probeInterval) {
+	for due := now() + heartbeatOverdue; sleep(c.ctx, monitorInterval); {
 		if c.streamCount.Load() > 0 {
-			_ = c.findMember(c.ctx)
+			if now() >= due && !c.hasHeartbeats() {
+				_ = c.findMember(c.ctx)
+				due = now() + heartbeatOverdue
+			}
 			continue
 		}
 		// A stream that has begun just now may have seen the flag.

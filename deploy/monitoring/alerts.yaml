@@ -180,7 +180,7 @@ groups:
           summary: "The agent {{ $labels.instance }} has instances that are not registered in the cluster."
           remedy: docs/operations/monitoring.md#tenureagentcannotregister
 
-  # docs/reference/events.md has the conditions. All agents report the same problems, so each causes only one alert.
+  # docs/reference/events.md has the conditions. Several agents report the same problems, but each causes only one alert.
   - name: tenure-problems
     rules:
       - alert: TenureMassExpiry
@@ -233,3 +233,13 @@ groups:
         annotations:
           summary: "No agent can check the {{ $labels.area }} for problems."
           remedy: docs/operations/monitoring.md#tenureproblemsunchecked
+
+      # The age is NaN for an agent that leaves the problems out.
+      - alert: TenureProblemsUnreported
+        expr: |
+          count by (job) (tenure_agent_cluster_available == 1) unless count by (job) (tenure_agent_problems_age_seconds >= 0)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: No scraped agent reports the problems of the cluster.
+          remedy: docs/operations/monitoring.md#tenureproblemsunreported

@@ -479,3 +479,19 @@ tests:
               summary: No agent can check the jobs for problems.
               remedy: docs/operations/monitoring.md#tenureproblemsunchecked
       - {alertname: TenureProblemsUnchecked, eval_time: 22m, exp_alerts: []}
+
+  - name: the only scraped agent leaves the problems out for 20 minutes
+    interval: 1m
+    input_series:
+      - {series: 'tenure_agent_cluster_available{job="tenure", instance="f"}', values: 1x22}
+      - {series: 'tenure_agent_problems_age_seconds{job="tenure", instance="f"}', values: _x20 3 3}
+    alert_rule_test:
+      - {alertname: TenureProblemsUnreported, eval_time: 14m, exp_alerts: []}
+      - alertname: TenureProblemsUnreported
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: tenure}
+            exp_annotations:
+              summary: No scraped agent reports the problems of the cluster.
+              remedy: docs/operations/monitoring.md#tenureproblemsunreported
+      - {alertname: TenureProblemsUnreported, eval_time: 22m, exp_alerts: []}

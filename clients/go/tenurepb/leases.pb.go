@@ -2356,9 +2356,12 @@ type WatchRequest struct {
 	// new changes.
 	After uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
 	// Also without `key_prefix`, send a lease again when it gets its first key after its grant, so that `first_key` can name it.
-	FirstKeys     bool `protobuf:"varint,4,opt,name=first_keys,json=firstKeys,proto3" json:"first_keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FirstKeys bool `protobuf:"varint,4,opt,name=first_keys,json=firstKeys,proto3" json:"first_keys,omitempty"`
+	// If set, only leases with a key that has one of these prefixes, at most 10,000. They are sent only when they become late, recover, or
+	// end while they are late. `ids` and `after` must not be set. Members of a24bf995 ignore it, so also set `key_prefix`.
+	LateKeyPrefixes [][]byte `protobuf:"bytes,5,rep,name=late_key_prefixes,json=lateKeyPrefixes,proto3" json:"late_key_prefixes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
@@ -2417,6 +2420,13 @@ func (x *WatchRequest) GetFirstKeys() bool {
 		return x.FirstKeys
 	}
 	return false
+}
+
+func (x *WatchRequest) GetLateKeyPrefixes() [][]byte {
+	if x != nil {
+		return x.LateKeyPrefixes
+	}
+	return nil
 }
 
 type WatchResponse struct {
@@ -3042,14 +3052,15 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\tkey_count\x18\x03 \x01(\rR\bkeyCount\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\x03R\x05token\x12\x14\n" +
 	"\x05lease\x18\x05 \x01(\x03R\x05lease\x12\x16\n" +
-	"\x06holder\x18\x06 \x01(\tR\x06holder\"t\n" +
+	"\x06holder\x18\x06 \x01(\tR\x06holder\"\xa0\x01\n" +
 	"\fWatchRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x1d\n" +
 	"\n" +
 	"key_prefix\x18\x02 \x01(\fR\tkeyPrefix\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x1d\n" +
 	"\n" +
-	"first_keys\x18\x04 \x01(\bR\tfirstKeys\"\xab\x01\n" +
+	"first_keys\x18\x04 \x01(\bR\tfirstKeys\x12*\n" +
+	"\x11late_key_prefixes\x18\x05 \x03(\fR\x0flateKeyPrefixes\"\xab\x01\n" +
 	"\rWatchResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12(\n" +
 	"\x06leases\x18\x02 \x03(\v2\x10.tenure.v1.LeaseR\x06leases\x12\x1a\n" +

@@ -75,7 +75,9 @@ type UpgradeStatusResponse struct {
 	DiskHung bool `protobuf:"varint,7,opt,name=disk_hung,json=diskHung,proto3" json:"disk_hung,omitempty"`
 	// 16 random hexadecimal digits, which change with each restore, import and forced recovery. Empty before format 10, and until the first
 	// leader has chosen them.
-	HistoryId     string `protobuf:"bytes,8,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
+	HistoryId string `protobuf:"bytes,8,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
+	// For how long this member has been running. Members of a24bf995 send 0.
+	UptimeMs      uint64 `protobuf:"varint,9,opt,name=uptime_ms,json=uptimeMs,proto3" json:"uptime_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -164,6 +166,13 @@ func (x *UpgradeStatusResponse) GetHistoryId() string {
 		return x.HistoryId
 	}
 	return ""
+}
+
+func (x *UpgradeStatusResponse) GetUptimeMs() uint64 {
+	if x != nil {
+		return x.UptimeMs
+	}
+	return 0
 }
 
 type FinishUpgradeRequest struct {
@@ -268,7 +277,7 @@ var File_tenure_v1_upgrades_proto protoreflect.FileDescriptor
 const file_tenure_v1_upgrades_proto_rawDesc = "" +
 	"\n" +
 	"\x18tenure/v1/upgrades.proto\x12\ttenure.v1\x1a\x16tenure/v1/leases.proto\"\x16\n" +
-	"\x14UpgradeStatusRequest\"\xa8\x02\n" +
+	"\x14UpgradeStatusRequest\"\xc5\x02\n" +
 	"\x15UpgradeStatusResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x16\n" +
@@ -278,7 +287,8 @@ const file_tenure_v1_upgrades_proto_rawDesc = "" +
 	"\x0fdisk_waiting_ms\x18\x06 \x01(\x04R\rdiskWaitingMs\x12\x1b\n" +
 	"\tdisk_hung\x18\a \x01(\bR\bdiskHung\x12\x1d\n" +
 	"\n" +
-	"history_id\x18\b \x01(\tR\thistoryId\"\x16\n" +
+	"history_id\x18\b \x01(\tR\thistoryId\x12\x1b\n" +
+	"\tuptime_ms\x18\t \x01(\x04R\buptimeMs\"\x16\n" +
 	"\x14FinishUpgradeRequest\"\x8b\x01\n" +
 	"\x15FinishUpgradeResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12'\n" +

@@ -96,6 +96,11 @@ const WORDINGS = {
   service_down: ofHealth,
   service_failing: ofHealth,
   service_cut_off: (one) => ofService(one, t('{late} instances may have lost the cluster', { late: count(one.late) })),
+  catalog_large: ({ instances }) => ({
+    area: t('Service'),
+    target: href('services'),
+    detail: t('{instances} instances: agents keep only the services that they use', { instances: count(instances) }),
+  }),
   service_late: ofHealth,
   service_in_maintenance: (one) => ofService(one, t('maintenance')),
   service_warning: (one) => ofService(one, t('a check warns')),

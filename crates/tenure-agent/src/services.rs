@@ -51,6 +51,7 @@ pub mod instance;
 mod key_poll;
 #[doc(hidden)]
 pub mod late;
+mod late_watch;
 #[doc(hidden)]
 pub mod lease;
 mod listing;
@@ -75,7 +76,8 @@ pub mod value;
 use std::{collections::BTreeMap, ffi::OsString, sync::Arc, time::Duration};
 
 use tenure_client::{
-    Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Tls, Txn, leases::random_secret,
+    Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, SharedStream, Tls, Txn,
+    leases::random_secret,
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -97,6 +99,7 @@ use self::{
     health::Checks,
     instance::InstanceName,
     key_poll::KeyPoll,
+    late_watch::LateWatch,
     lease::{DEREGISTERED, Protection, revoke},
     plan::RoundState,
     probe::{Defaults, Probe},
@@ -118,7 +121,7 @@ pub use changes::Change;
 pub use check::{Check, CheckError, CheckSpec};
 pub use instance::{Health, Instance, NameError, Record, State, check_name, endpoint};
 #[doc(hidden)]
-pub use instance::{INSTANCES, is_cut_off};
+pub use instance::{INSTANCES, WHOLE_COPY_MAX, is_cut_off};
 pub use listing::{Follower, key_ranges};
 pub use node::node_key_ranges;
 pub use outcome::Level;
@@ -131,12 +134,17 @@ const ROUNDS_MAX: usize = 128;
 /// After the process was suspended, the checks that are due get this time to fail before late instances are renewed.
 const STALL_WAIT: Duration = Duration::from_millis(500);
 
-/// The services of a cluster. Use one value per process, so that all its instances share messages for renewals.
+/// The services of a cluster. Use one value per process, so that its instances share renewals, and its lists share streams.
 #[derive(Clone)]
 pub struct Services {
     #[doc(hidden)]
     pub client: Arc<Client>,
-    group: Arc<LeaseGroup>,
+    #[doc(hidden)]
+    pub group: Arc<LeaseGroup>,
+    /// All watches of keys share it.
+    #[doc(hidden)]
+    pub stream: SharedStream,
+    late_watch: LateWatch,
     key_poll: Arc<KeyPoll>,
     rounds: Arc<Semaphore>,
     supervisor: Vec<OsString>,
@@ -222,11 +230,21 @@ impl Service {
 impl Services {
     /// Creates a handle for the services of the client's cluster.
     pub fn new(client: Client) -> Services {
-        let group = Arc::new(client.lease_group().wait_after_stall(STALL_WAIT));
-        let key_poll = Arc::new(KeyPoll::new(client.clone()));
+        let group = client.lease_group();
+        Services::with_group(client, group)
+    }
+
+    /// Like [`Services::new`]. The group can belong to another client, so that renewals have their own connection.
+    #[doc(hidden)]
+    pub fn with_group(client: Client, group: LeaseGroup) -> Services {
+        let group = Arc::new(group.wait_after_stall(STALL_WAIT));
+        let stream = client.shared_stream();
+        let key_poll = Arc::new(KeyPoll::new(client.clone(), stream.clone()));
         let rounds = Arc::new(Semaphore::new(ROUNDS_MAX));
         Services {
+            late_watch: LateWatch::new(client.clone()),
             client: Arc::new(client),
+            stream,
             group,
             key_poll,
             rounds,
@@ -423,7 +441,7 @@ impl Services {
     /// Keeps a list up to date. The cluster must be reachable at the start. Later, the last copy remains available without it.
     pub async fn follow(&self, service: Option<&str>) -> Result<Follower, ServiceError> {
         service.map(check_name).transpose()?;
-        Ok(Follower::start(&self.client, service).await?)
+        Ok(Follower::start(self, service).await?)
     }
 
     /// Takes an instance out of service until [`end_maintenance`](Services::end_maintenance), also if it restarts.

@@ -1,10 +1,13 @@
 //! The command line of `tenure bench`. With default arguments, every workload ends after a limited time and a limited number of keys.
 
+mod fleet;
+
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, ValueEnum};
 use tenure_text::{duration_argument, positive_duration_argument};
 
+pub use self::fleet::Fleet;
 use crate::goal::Goal;
 
 /// Measure throughput, latency, CPU time, memory and disk writes of a server, also compared with another server
@@ -13,7 +16,7 @@ use crate::goal::Goal;
 /// machine affects both equally. CPU time, memory and disk writes are measured only if the server runs on this machine. Its process is
 /// found by the port, or set with --pid.
 ///
-/// All keys are written below tenure-bench/ and deleted afterwards. Do not run it against a server in production.
+/// All keys have tenure-bench in their names, and are deleted afterwards. Do not run it against a server in production.
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -43,6 +46,7 @@ pub enum Bench {
     Failover(Failover),
     Watch(Watch),
     Cache(Cache),
+    Fleet(Fleet),
     Report(Report),
 }
 

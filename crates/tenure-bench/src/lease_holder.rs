@@ -90,7 +90,12 @@ impl LeaseHolder {
         let filters = vec![FilterType::Noput.into()];
         let create = WatchCreateRequest { key, range_end, filters, ..WatchCreateRequest::default() };
         let (requests, receiver) = mpsc::channel(1);
-        requests.send(WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }).await?;
+        requests
+            .send(WatchRequest {
+                request_union: Some(RequestUnion::CreateRequest(create)),
+                ..Default::default()
+            })
+            .await?;
         let mut events = target.watch(0).watch(ReceiverStream::new(receiver)).await?.into_inner();
         let created = events.message().await?.context("the server ended the watch")?;
         if !created.created || created.canceled {

@@ -11,6 +11,7 @@ mod clients;
 mod clock;
 mod expire;
 mod failover;
+mod fleet;
 mod gateway;
 mod goal;
 mod handover;
@@ -138,6 +139,7 @@ impl Bench {
             Bench::Failover(it) => &it.shared,
             Bench::Watch(it) => &it.shared,
             Bench::Cache(it) => &it.shared,
+            Bench::Fleet(it) => &it.shared,
             Bench::Report(_) => return None,
         })
     }
@@ -164,6 +166,7 @@ async fn measure(bench: &Bench, targets: &[Rc<Target>], progress: &Rc<Progress>)
         Bench::Failover(it) => failover::run(it, targets, progress).await,
         Bench::Watch(it) => watching::run(it, targets, progress).await,
         Bench::Cache(it) => cache::run(it, targets, progress).await,
+        Bench::Fleet(it) => fleet::run(it, targets, progress).await,
         Bench::Report(_) => Ok(Vec::new()),
     }
 }

@@ -1,6 +1,8 @@
 //! Connects to a *target*, which is a server or cluster under test. Also finds its processes, and names and deletes the keys of a run.
 
 use std::{
+    cell::RefCell,
+    iter,
     net::{SocketAddr, ToSocketAddrs},
     time::Duration,
 };
@@ -54,6 +56,8 @@ pub struct Target {
     login: Option<Login>,
     /// The prefix of all keys of this run.
     prefix: String,
+    /// The prefixes of the keys that this run writes elsewhere.
+    further_prefixes: RefCell<Vec<String>>,
     /// The lowest lease ID of this run.
     pub first_lease: i64,
     /// Prints a warning for the user.
@@ -122,6 +126,7 @@ impl Target {
             login,
             warn: options.warn,
             prefix: format!("tenure-bench/{run:08x}/"),
+            further_prefixes: RefCell::default(),
             first_lease: (i64::from(run & 0x3fff_ffff) << 32) + 1,
         })
     }
@@ -216,6 +221,19 @@ impl Target {
         (Bytes::from(format!("{}{family}/", self.prefix)), Bytes::from(format!("{}{family}0", self.prefix)))
     }
 
+    /// The start of the names of this run's services and nodes. Their keys are deleted with the others.
+    pub fn name_prefix(&self) -> String {
+        let name = self.prefix.replace('/', "-");
+        let folders = ["/services/", "/consul/nodes/", "/consul/node-records/"];
+        self.further_prefixes.replace(folders.map(|folder| format!("{folder}{name}")).into());
+        name
+    }
+
+    /// One client for each endpoint.
+    pub fn members(&self) -> &[Client] {
+        &self.members
+    }
+
     /// The number from which `key` of a family was created.
     pub fn number(&self, family: &str, key: &[u8]) -> Option<u64> {
         let digits = key.get(self.prefix.len() + family.len() + 1..)?;
@@ -235,14 +253,16 @@ impl Target {
         }
         // A member may have stopped during the run.
         let client = self.cluster_client(0)?;
-        loop {
-            let removed = client.delete(Delete::new(KeyRange::prefix(self.prefix.clone()))).await;
-            let removed =
-                removed.with_context(|| format!("cannot delete the keys below {}", self.prefix))?.deleted;
-            if !was_cut_off || removed == 0 {
-                break;
+        for prefix in iter::once(self.prefix.clone()).chain(self.further_prefixes.take()) {
+            loop {
+                let removed = client.delete(Delete::new(KeyRange::prefix(prefix.clone()))).await;
+                let removed =
+                    removed.with_context(|| format!("cannot delete the keys below {prefix}"))?.deleted;
+                if !was_cut_off || removed == 0 {
+                    break;
+                }
+                tokio::time::sleep(LATE_WRITES).await;
             }
-            tokio::time::sleep(LATE_WRITES).await;
         }
         Ok(())
     }

@@ -64,7 +64,7 @@ async fn watch(bench: &args::Watch, target: &Target, seen: &Rc<Seen>) -> Result<
         let create = WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() };
         for _ in 0..count {
             let union = RequestUnion::CreateRequest(create.clone());
-            requests.send(WatchRequest { request_union: Some(union) }).await?;
+            requests.send(WatchRequest { request_union: Some(union), ..Default::default() }).await?;
         }
         let mut client = target.watch(stream as usize);
         let mut answers = client.watch(ReceiverStream::new(receiver)).await?.into_inner();

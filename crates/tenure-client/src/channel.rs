@@ -2,7 +2,7 @@
 //!
 //! A client sends its requests to one member at a time, because any member can serve every request, and their order is then easier to
 //! predict. When this member fails, the client connects to the next endpoint. A client with many streams opens further connections to the
-//! same endpoint.
+//! same endpoint. A client that lives long moves to a random member, its *home*, so that clients spread over the cluster.
 //!
 //! A member can hang: when its process is stopped, the kernel still accepts connections for it. So a client with several endpoints uses a
 //! connection only after the member has answered on it. If a response is late, the client checks whether the member still answers at all,
@@ -19,7 +19,9 @@ mod endpoint;
 mod environment;
 mod failover;
 mod hang_detection;
+pub(crate) mod heartbeat;
 mod hedge;
+mod home;
 mod link;
 mod liveness;
 mod login;
@@ -38,7 +40,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Mutex as AsyncMutex, Semaphore},
+    sync::{Mutex as AsyncMutex, Semaphore, watch},
     task::JoinSet,
     time,
 };
@@ -63,6 +65,8 @@ pub(crate) use retries::{Repeat, Rules};
 
 use client_channel::Token;
 use connection_pool::PooledChannel;
+use heartbeat::Heartbeat;
+use home::Home;
 use link::Connection;
 use login::Account;
 use recent::Recent;
@@ -117,12 +121,15 @@ struct Shared {
     write_id_support: Vec<KnownSupport>,
     /// Limits the number of hedged calls; see `hedge.rs`.
     hedged: Semaphore,
+    /// The last one on any stream.
+    heartbeat: watch::Sender<Option<Heartbeat>>,
 }
 
 struct Slot {
     /// The endpoint to try first.
     next: usize,
     current: Option<Link>,
+    home: Option<Home>,
 }
 
 /// With this header, a member that loses its leader ends the stream instead of staying silent. Then the client can try another
@@ -260,7 +267,7 @@ impl Client {
         if endpoints.is_empty() {
             return Err(ClientError::NoEndpoint);
         }
-        let slot = Mutex::new(Slot { next: 0, current: None });
+        let slot = Mutex::new(Slot { next: 0, current: None, home: Home::choose(endpoints.len()) });
         let spares = endpoints.iter().map(|_| AsyncMutex::default()).collect();
         let recent = endpoints.iter().map(|_| Recent::default()).collect();
         let write_id_support = endpoints.iter().map(|_| KnownSupport::default()).collect();
@@ -274,6 +281,7 @@ impl Client {
             recent,
             write_id_support,
             hedged: Semaphore::new(hedge::HEDGED_COUNT_MAX),
+            heartbeat: watch::Sender::new(None),
         };
         Ok(Client {
             shared: Arc::new(shared),

@@ -16,6 +16,15 @@ impl Moment {
         Moment(os::uptime())
     }
 
+    pub(crate) fn from_ms(ms: u64) -> Moment {
+        Moment(Duration::from_millis(ms))
+    }
+
+    /// Rounded down.
+    pub(crate) fn ms(self) -> u64 {
+        self.0.as_millis() as u64
+    }
+
     pub(crate) fn plus(self, duration: Duration) -> Moment {
         Moment(self.0.saturating_add(duration))
     }

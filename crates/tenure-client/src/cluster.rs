@@ -1,5 +1,7 @@
 //! Requests for operators: membership changes, the status of members, upgrades, alarms and backups.
 
+use std::time::Duration;
+
 use tenure_proto::etcdserverpb::{
     self as pb, cluster_client::ClusterClient, maintenance_client::MaintenanceClient,
 };
@@ -45,6 +47,13 @@ fn same_urls(one: &[String], other: &[String]) -> bool {
     one == other
 }
 
+/// See [`Client::member_history`].
+pub(crate) struct MemberHistory {
+    pub(crate) id: String,
+    /// Zero if the member does not tell it.
+    pub(crate) uptime: Duration,
+}
+
 impl Client {
     /// All members. If `linearizable`, the leader's list, else that of the connected member.
     pub async fn member_list(&self, linearizable: bool) -> Result<pb::MemberListResponse, ClientError> {
@@ -72,8 +81,15 @@ impl Client {
 
     /// The ID that changes when the cluster's data is replaced, for example by a restore. `None` if the server does not tell it, as etcd.
     pub async fn history_id(&self) -> Result<Option<String>, ClientError> {
+        Ok(self.member_history().await?.map(|member| member.id))
+    }
+
+    /// Like [`Client::history_id`], with the uptime of the member that has answered.
+    pub(crate) async fn member_history(&self) -> Result<Option<MemberHistory>, ClientError> {
         match self.upgrade_status().await {
-            Ok(status) => Ok(Some(status.history_id).filter(|id| !id.is_empty())),
+            Ok(UpgradeStatusResponse { history_id: id, uptime_ms, .. }) => {
+                Ok((!id.is_empty()).then(|| MemberHistory { id, uptime: Duration::from_millis(uptime_ms) }))
+            }
             Err(error) if error.is_transient() => Err(error),
             Err(_) => Ok(None),
         }

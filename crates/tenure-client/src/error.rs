@@ -21,7 +21,7 @@ pub(crate) const TO_RENEW: &str =
 ///
 /// [`ClientError::is_transient`] tells whether a retry can succeed, and [`ClientError::is_unknown`] whether a failed write may have been
 /// applied. To recognize a particular error of the server, use [`ClientError::reason`].
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
     /// An endpoint that is not well formed.

@@ -93,12 +93,17 @@ impl Position for LeasePosition {
         Ok((response.metadata().contains_key(HEARTBEATS), response.into_inner()))
     }
 
-    fn has_heartbeats(has_heartbeats: &bool) -> bool {
+    fn shows_life(has_heartbeats: &bool) -> bool {
         *has_heartbeats
     }
 
-    fn is_heartbeat(answer: &WatchResponse) -> bool {
+    fn is_empty(answer: &WatchResponse) -> bool {
         answer.leases.is_empty() && !answer.history_lost
+    }
+
+    /// A watcher of late leases lists them after a reconnect.
+    fn resumes_without_loss(&self) -> bool {
+        !self.request.late_key_prefixes.is_empty()
     }
 
     fn restart(&mut self) {

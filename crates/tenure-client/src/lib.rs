@@ -68,11 +68,14 @@ mod panics;
 mod pending_children;
 mod program_name;
 mod renew;
+mod retry_pause;
 mod tls;
 pub mod used_tokens;
 pub mod watch;
 
 pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CachePrefix, CacheUpdate, PartialCache};
+#[doc(hidden)]
+pub use channel::heartbeat::Heartbeat;
 pub use channel::{Client, ClientChannel, Login, Options, default_endpoints};
 pub use claim_key::claim_key;
 pub use clock::Deadline;
@@ -97,6 +100,10 @@ pub use renew::{
     lease_group::{GroupLease, LeaseGroup},
     loss::Loss,
 };
+#[doc(hidden)]
+pub use retry_pause::RetryPause;
 pub use tenure_proto::{authpb, etcdserverpb, health, limits, mvccpb};
 pub use tls::{Certificates, Pem, Tls};
+#[doc(hidden)]
+pub use watch::shared_stream::{KeyWatch, SharedStream, SharedWatcher};
 pub use watch::{Filter, Notice, Watch, Watcher};

@@ -1,6 +1,8 @@
 //! Watches that survive a lost connection. A watch remembers its position in the history and continues from there on the next connection. If that
 //! part of the history has been compacted meanwhile, the watch fails, so that no events are skipped.
 
+pub(crate) mod shared_stream;
+
 use std::{
     collections::VecDeque,
     sync::atomic::{AtomicBool, Ordering},
@@ -14,7 +16,7 @@ use tenure_proto::{
     mvccpb,
 };
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, wrappers::ReceiverStream};
 use tonic::{Request, Status, Streaming};
 
 use crate::{
@@ -22,6 +24,7 @@ use crate::{
         CallChannel, Client, MESSAGE_BYTES_MAX, require_leader,
         resumable_stream::{self, ResumableStream},
     },
+    clock::Moment,
     error::{ClientError, Explanation, reason::message_of_cancellation},
     kv::KeyRange,
 };
@@ -130,6 +133,19 @@ pub enum Notice {
 #[must_use = "dropping it cancels the watch"]
 pub struct Watcher(ResumableStream<Position>);
 
+/// What one answer of the server means for a copy of the keys.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Update {
+    pub events: Vec<mvccpb::Event>,
+    /// See [`Watcher::next_revision`].
+    pub next_revision: i64,
+    /// How often a server has created the watch.
+    pub start_count: u64,
+    /// Only in a heartbeat: the watch has had all changes that were acknowledged before this time.
+    pub(crate) confirmed_at: Option<Moment>,
+}
+
 /// The position of a watch.
 #[derive(Debug)]
 pub(crate) struct Position {
@@ -142,6 +158,8 @@ pub(crate) struct Position {
     wants_progress: AtomicBool,
     /// Whether the current stream has answered a progress request.
     reports_progress: bool,
+    /// See [`Update::confirmed_at`].
+    confirmed_at: Option<Moment>,
     pub(crate) ready: VecDeque<Notice>,
 }
 
@@ -167,12 +185,13 @@ impl Watcher {
         self.0.position.next_revision
     }
 
-    /// Like [`Watcher::next`], but `None` for an answer that only shows that the watch works, or has resumed.
-    pub(crate) async fn next_answer(&mut self) -> Result<Option<Notice>, ClientError> {
-        self.0.next_answer().await
+    /// Like [`Watcher::next`], but it also returns for an answer that only shows that the watch works, or has resumed.
+    pub(crate) async fn next_update(&mut self) -> Result<Update, ClientError> {
+        let notice = self.0.next_answer().await?;
+        Ok(self.0.position.update(notice))
     }
 
-    /// Makes [`Watcher::next_answer`] return soon, with the progress if the server reports it.
+    /// Makes [`Watcher::next_update`] return soon, with the progress if the server reports it.
     pub(crate) fn demand_answer(&mut self) {
         self.0.demand_answer(!self.0.position.reports_progress);
     }
@@ -180,10 +199,6 @@ impl Watcher {
     /// Whether a part of the next message has just arrived. On a slow link, a large one takes long.
     pub(crate) fn is_receiving(&self) -> bool {
         self.0.is_receiving()
-    }
-
-    pub(crate) fn start_count(&self) -> u64 {
-        self.0.position.start_count
     }
 
     /// The reason while the connection is lost; `None` while it works. This is only information for users: the watch continues
@@ -194,8 +209,8 @@ impl Watcher {
 
     /// Requests the progress. The answer is a [`Notice::Progress`]. There is no answer while the watch lags behind.
     ///
-    /// A quiet watch also does this by itself every 5 s, so that it can resume after a compaction. It reports these answers only after
-    /// the first call of this method.
+    /// A quiet watch also learns its progress every few seconds, so that it can resume after a compaction. It reports that only after the
+    /// first call of this method.
     pub fn request_progress(&self) {
         self.0.position.wants_progress.store(true, Ordering::Relaxed);
         if let Some(requests) = self.0.requests() {
@@ -213,9 +228,44 @@ impl Position {
             start_count: 0,
             wants_progress: AtomicBool::new(false),
             reports_progress: false,
+            confirmed_at: None,
             ready: VecDeque::new(),
         }
     }
+
+    /// `notice` is that of the last answer.
+    fn update(&mut self, notice: Option<Notice>) -> Update {
+        let events = if let Some(Notice::Events { events, .. }) = notice { events } else { Vec::new() };
+        let Position { next_revision, start_count, .. } = *self;
+        Update { events, next_revision, start_count, confirmed_at: self.confirmed_at.take() }
+    }
+}
+
+/// Each request has the time, and so asks for heartbeats.
+fn request(union: RequestUnion) -> pb::WatchRequest {
+    pb::WatchRequest { request_union: Some(union), client_clock_ms: Moment::now().ms().max(1) }
+}
+
+fn progress_request() -> pb::WatchRequest {
+    request(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}))
+}
+
+fn ping_request() -> pb::WatchRequest {
+    request(RequestUnion::CreateRequest(pb::WatchCreateRequest {
+        key: PING,
+        range_end: PING,
+        ..Default::default()
+    }))
+}
+
+async fn open_stream(
+    channel: CallChannel,
+    requests: impl Stream<Item = pb::WatchRequest> + Send + 'static,
+) -> Result<Streaming<pb::WatchResponse>, Status> {
+    let mut request = Request::new(requests);
+    require_leader(&mut request);
+    let mut watch = WatchClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    Ok(watch.watch(request).await?.into_inner())
 }
 
 impl resumable_stream::Position for Position {
@@ -237,35 +287,32 @@ impl resumable_stream::Position for Position {
     }
 
     async fn open(
-        request: pb::WatchCreateRequest,
+        create: pb::WatchCreateRequest,
         channel: CallChannel,
     ) -> Result<(mpsc::Sender<pb::WatchRequest>, Streaming<pb::WatchResponse>), Status> {
         let (requests, queue) = mpsc::channel(REQUEST_QUEUE_LEN_MAX);
-        let union = RequestUnion::CreateRequest(request);
         requests
-            .try_send(pb::WatchRequest { request_union: Some(union) })
+            .try_send(request(RequestUnion::CreateRequest(create)))
             .expect("the queue is new and has room");
-        let mut request = Request::new(ReceiverStream::new(queue));
-        require_leader(&mut request);
-        let mut watch = WatchClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Ok((requests, watch.watch(request).await?.into_inner()))
+        Ok((requests, open_stream(channel, ReceiverStream::new(queue)).await?))
     }
 
     fn request_progress(requests: &mpsc::Sender<pb::WatchRequest>) {
-        let union = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
         // If the queue is full, it has such a request already.
-        let _ = requests.try_send(pb::WatchRequest { request_union: Some(union) });
+        let _ = requests.try_send(progress_request());
     }
 
-    fn ping(requests: &mpsc::Sender<pb::WatchRequest>) {
-        let create = pb::WatchCreateRequest { key: PING, range_end: PING, ..Default::default() };
+    fn ping(&mut self, requests: &mpsc::Sender<pb::WatchRequest>) {
         // If the queue is full, the stream is stuck.
-        let _ =
-            requests.try_send(pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+        let _ = requests.try_send(ping_request());
     }
 
-    fn is_heartbeat(answer: &pb::WatchResponse) -> bool {
+    fn is_empty(answer: &pb::WatchResponse) -> bool {
         answer.created && answer.canceled
+    }
+
+    fn heartbeat(answer: &pb::WatchResponse) -> Option<&pb::WatchHeartbeat> {
+        answer.heartbeat.as_ref()
     }
 
     fn restart(&mut self) {
@@ -304,6 +351,8 @@ impl resumable_stream::Position for Position {
         } else if !response.canceled {
             self.next_revision = self.next_revision.max(revision.saturating_add(1));
             self.reports_progress |= response.watch_id == ALL_WATCHES;
+            self.confirmed_at =
+                response.heartbeat.map(|beat| Moment::from_ms(beat.confirmed_at_ms).min(Moment::now()));
             if response.watch_id != ALL_WATCHES || *self.wants_progress.get_mut() {
                 self.ready.push_back(Notice::Progress { revision });
             }

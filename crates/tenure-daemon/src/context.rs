@@ -103,9 +103,14 @@ impl Context {
         tokens: Tokens,
         certificate: Option<Arc<Certificate>>,
     ) -> Result<Context, StartError> {
-        let services = Services::new(client.clone()).supervise_checks(settings.supervisor.clone());
+        // It has its own connection, so renewals never wait behind a large response.
+        let renewals = client.with_request_timeout(client.options().request_timeout);
+        client.start_at_home();
+        renewals.start_at_home();
+        let services = Services::with_group(client.clone(), renewals.lease_group())
+            .supervise_checks(settings.supervisor.clone());
         let local = Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?);
-        let catalog = Arc::new(Catalog::new(services.clone(), Arc::clone(&local)));
+        let catalog = Arc::new(Catalog::new(services.clone(), Arc::clone(&local), settings.whole_copy_max));
         let status_client = client.with_request_timeout(STATUS_TIME_MAX);
         let member_connections = Arc::default();
         let checker = Checker::new(
@@ -117,7 +122,7 @@ impl Context {
             tokens,
             certificate,
             hosts: settings.hosts.iter().cloned().chain([host_name()]).collect(),
-            nodes: Arc::new(Nodes::new(client.clone(), &local, &catalog, &settings)),
+            nodes: Arc::new(Nodes::new(&services, &local, &catalog, &settings)),
             catalog,
             problems: Problems::new(checker),
             removals: Removals::new(client.clone()),

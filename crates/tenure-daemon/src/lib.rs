@@ -50,6 +50,7 @@ pub use self::{
 };
 use self::{
     context::{Context, certificate::Certificate},
+    copies::catalog::{RETRY_PAUSE, Scope},
     settings::{state_dir::StateDir, tokens::Tokens},
     tasks::saved_copy::SavedCopy,
 };
@@ -101,6 +102,7 @@ impl Agent {
 
         tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.catalog).keep_dropping_responses());
+        tasks.spawn(Arc::clone(&context.catalog).keep_dropping_idle());
         tasks.spawn(Arc::clone(&context.leader_poll).run());
         tasks.spawn(Arc::clone(&context.consul_store.watches).end_idle());
         tasks.spawn(Arc::clone(&context.local).note_running());
@@ -164,6 +166,37 @@ impl Agent {
     /// The secret token with which HTTP callers get this role.
     pub fn token(&self, role: Role) -> &str {
         self.context.tokens.text(role)
+    }
+
+    /// Whether the cluster lists all instances of this agent, for `tenure bench fleet`.
+    #[doc(hidden)]
+    pub fn has_registered_all(&self) -> bool {
+        self.context.nodes.has_joined() && self.context.local.counts().1 == 0
+    }
+
+    /// Follows a service as blocking queries do, for `tenure bench fleet`. `answer` gets the newest revision among its instances.
+    #[doc(hidden)]
+    pub fn follow_service<A: FnMut(i64)>(
+        &self,
+        service: String,
+        mut answer: A,
+    ) -> impl Future<Output = ()> + use<A> {
+        let agent = Arc::clone(&self.context);
+        async move {
+            let mut subscription = agent.catalog.subscribe(Scope::service(&service));
+            let mut pause = RETRY_PAUSE;
+            loop {
+                subscription.index.mark_unchanged();
+                if Box::pin(agent.catalog.ask(Some(&service))).await.is_err() {
+                    pause.wait().await;
+                    continue;
+                }
+                Box::pin(agent.nodes.read_for(Some(&service))).await;
+                let instances = agent.catalog.list().shared(Some(&service));
+                answer(instances.into_iter().map(|one| one.revisions.modify).max().unwrap_or(0));
+                let _ = subscription.index.changed().await;
+            }
+        }
     }
 
     /// Reads the certificate and [`Settings::service_files`] again. If one of them is invalid, its old content remains in effect.

@@ -1,10 +1,13 @@
 //! Maintains the list of *nodes*, Consul's term for the machines of agents and of external services. A running agent has a key that is
 //! attached to its own lease, and a record that outlives it.
 //!
+//! An agent with a partial copy of the services also has only some nodes; see `nodes/partial.rs`.
+//!
 //! An agent joins the list at its start. That of `tenure dev` waits until it is needed, and that of a console only reads the list.
 
 mod join;
 mod name;
+mod partial;
 mod removal;
 mod roster;
 
@@ -16,16 +19,13 @@ use std::{
 };
 
 use tenure_agent::services::{
-    KeyChanges,
+    KeyChanges, Services,
     node::{NODES, NODES_AND_RECORDS, NodeRecord},
 };
-use tenure_client::{Cache, CacheFollower, Client, LeaseId};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tenure_client::{Cache, CacheFollower, Client, LeaseGroup, LeaseId, RetryPause, SharedStream};
+use tokio::{sync::watch, time::timeout};
 
-use self::roster::Roster;
+use self::{partial::PartialCopy, roster::Roster};
 use super::{
     copies::{
         catalog::Catalog,
@@ -40,6 +40,8 @@ pub(super) use crate::records::member::{Member, MemberStatus, Members};
 pub(super) use tenure_agent::services::node::Node;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// For attempts to read the list and to join it.
+const JOIN_PAUSE: RetryPause = RetryPause::new(RETRY_PAUSE, Duration::from_secs(2));
 /// The server logs each refusal. A caller who needs the list ends this pause.
 const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(600);
 
@@ -60,8 +62,17 @@ pub enum Ending {
     NameInUse { node: String, address: String },
 }
 
+/// What keeps the roster up to date.
+enum NodesCopy {
+    Whole(Cache, CacheFollower, KeyHistory),
+    Partial(PartialCopy),
+}
+
 pub(super) struct Nodes {
     client: Client,
+    stream: SharedStream,
+    /// The node's lease is renewed together with those of its instances.
+    group: Arc<LeaseGroup>,
     local: Arc<Local>,
     catalog: Arc<Catalog>,
     ttl: Duration,
@@ -74,6 +85,8 @@ pub(super) struct Nodes {
     /// From the loss of this node's lease until the agent reaches the cluster again.
     loss: watch::Sender<Option<Problem>>,
     roster: Mutex<Roster>,
+    /// The nodes that callers wait for, in lower case. It also changes when the roster becomes whole.
+    wanted: watch::Sender<BTreeSet<String>>,
     /// Whether the agent's user may read only the keys of running agents.
     lacks_records: watch::Sender<bool>,
     /// See [`Node::lacks_sessions`].
@@ -89,13 +102,16 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn new(
-        client: Client,
+        services: &Services,
         local: &Arc<Local>,
         catalog: &Arc<Catalog>,
         settings: &Settings,
     ) -> Nodes {
         Nodes {
-            client,
+            client: Client::clone(&services.client),
+            stream: services.stream.clone(),
+            group: Arc::clone(&services.group),
+            wanted: watch::Sender::default(),
             local: Arc::clone(local),
             catalog: Arc::clone(catalog),
             ttl: settings.ttl,
@@ -155,7 +171,7 @@ impl Nodes {
         lost.ok().and_then(|loss| loss.clone()).expect("it was waited for")
     }
 
-    /// The last copy, with the nodes that have failed or left.
+    /// The last copy, with the nodes that have failed or left. A partial one has only those that were [read](Nodes::read_named).
     pub(super) fn members(&self) -> Members {
         self.members.borrow().clone()
     }
@@ -250,6 +266,11 @@ impl Nodes {
         }
     }
 
+    /// Whether fewer than [`FIRST_COUNT`](roster::FIRST_COUNT) running agents come before this one. Only they check for problems.
+    pub(super) fn is_among_first(&self) -> bool {
+        !self.is_node || self.roster().is_among_first(&self.local.node.name)
+    }
+
     /// [`Nodes::is_first`] also depends on this. It changes after the list.
     pub(super) fn subscribe_to_own(&self) -> watch::Receiver<Option<Result<LeaseId>>> {
         self.own.subscribe()
@@ -268,6 +289,7 @@ impl Nodes {
     /// Returns the other agent that has this one's name.
     async fn keep_taking_part(&self) -> Node {
         let mut is_needed = self.is_needed.subscribe();
+        let mut pause = JOIN_PAUSE;
         loop {
             let problem = match self.take_part().await {
                 Ok(holder) => return holder,
@@ -292,7 +314,10 @@ impl Nodes {
             if was_listed || !problem.is_unavailable() {
                 self.loss.send_replace(Some(problem).filter(Problem::is_unavailable));
             }
-            sleep(RETRY_PAUSE).await;
+            if was_listed {
+                pause.reset();
+            }
+            pause.wait().await;
             if is_forbidden {
                 let _ = timeout(RETRY_PAUSE_FORBIDDEN, is_needed.changed()).await;
             }
@@ -300,36 +325,66 @@ impl Nodes {
     }
 
     async fn take_part(&self) -> Result<Node> {
-        let open = |prefix| self.client.cache(prefix).max_stale(Duration::MAX).open();
-        let (copy, has_records) = match open(NODES_AND_RECORDS).await {
-            Err(error) if error.is_permission_denied() => (open(NODES).await?, false),
-            copy => (copy?, true),
-        };
-        self.lacks_records.send_replace(!has_records);
-        let mut changes = copy.follow();
-        let prefix = if has_records { NODES_AND_RECORDS } else { NODES };
-        let history = KeyHistory::start(&self.client, prefix, Source::Nodes);
-        self.update(&copy, &mut changes, &history).await?;
+        self.catalog.until_counted().await?;
+        let copy = self.read(self.catalog.is_partial()).await?;
+        let has_records = !*self.lacks_records.borrow();
         self.loss.send_replace(None);
         tokio::select! {
-            Err(problem) = self.follow(&copy, changes, &history) => Err(problem),
+            Err(problem) = self.keep_following(copy) => Err(problem),
             holder = self.join_and_stay(has_records), if self.is_node => holder,
         }
     }
 
-    async fn follow(
-        &self,
-        copy: &Cache,
-        mut changes: CacheFollower,
-        history: &KeyHistory,
-    ) -> Result<Infallible> {
+    /// Reads the records too, if the agent's user may do that.
+    async fn read(&self, is_partial: bool) -> Result<NodesCopy> {
+        let read = async |prefix| match is_partial {
+            true => Box::pin(self.read_partial(prefix)).await.map(NodesCopy::Partial),
+            false => Box::pin(self.read_whole(prefix)).await,
+        };
+        match read(NODES_AND_RECORDS).await {
+            Err(problem) if problem.is_forbidden() => read(NODES).await,
+            copy => copy,
+        }
+    }
+
+    async fn read_whole(&self, prefix: &'static str) -> Result<NodesCopy> {
+        let copy = self.client.cache(prefix).max_stale(Duration::MAX).on_stream(&self.stream).open().await?;
+        self.lacks_records.send_replace(prefix == NODES);
+        let mut changes = copy.follow();
+        let history = KeyHistory::start(&self.client, prefix, Source::Nodes);
+        self.update(&copy, &mut changes, &history).await?;
+        self.wanted.send_modify(BTreeSet::clear);
+        Ok(NodesCopy::Whole(copy, changes, history))
+    }
+
+    async fn keep_following(&self, mut copy: NodesCopy) -> Result<Infallible> {
         loop {
+            match copy {
+                NodesCopy::Whole(cache, changes, history) => self.follow(&cache, changes, &history).await?,
+                NodesCopy::Partial(partial) => self.follow_partial(partial).await,
+            }
+            // The agent stays in the list meanwhile.
+            let mut pause = JOIN_PAUSE;
+            copy = loop {
+                match self.read(self.may_be_partial()).await {
+                    Err(problem) if problem.is_unavailable() => pause.wait().await,
+                    copy => break copy?,
+                }
+            };
+        }
+    }
+
+    /// Returns once a partial copy would do.
+    async fn follow(&self, copy: &Cache, mut changes: CacheFollower, history: &KeyHistory) -> Result<()> {
+        while !self.may_be_partial() {
             tokio::select! {
                 () = changes.changed() => {}
                 () = history.until_complete(), if !history.is_complete() => {}
+                () = self.catalog.until_partial_is(true), if !self.catalog.is_partial() => {}
             }
             self.update(copy, &mut changes, history).await?;
         }
+        Ok(())
     }
 
     async fn update(&self, copy: &Cache, changes: &mut CacheFollower, history: &KeyHistory) -> Result<()> {
@@ -340,7 +395,8 @@ impl Nodes {
         let mut keys = KeyChanges::default();
         keys.add(&update, revision);
         let _ = timeout(history::WAIT_MAX, history.look_up(keys)).await;
-        let names = self.roster().update(&update);
+        self.roster().select_all();
+        let names = self.roster().update(update.is_complete, &update.written, &update.deleted);
         let members = self.roster().members();
         self.publish(members.into_iter(), names);
         self.catalog.list().advance(history.is_complete().then(|| history.take()));

@@ -14,7 +14,7 @@ use std::{
 };
 
 use ipnet::IpNet;
-use tenure_agent::services::node::REAP_AFTER;
+use tenure_agent::services::{WHOLE_COPY_MAX, node::REAP_AFTER};
 use tenure_client::limits::TTL_MIN;
 
 use crate::{records::member::check_meta, settings::tokens::Role};
@@ -76,6 +76,9 @@ pub struct Settings {
     pub connection_count_max: usize,
     /// The maximum number of instances that this agent registers. The default is 20,000.
     pub instance_count_max: usize,
+    /// Up to this many instances in the cluster, the agent has a copy of all services. Above it, it follows only those that callers use. The
+    /// default is 10,000.
+    pub whole_copy_max: usize,
     /// The servers that resolve host names outside the agent's domains.
     pub dns_resolvers: Vec<SocketAddr>,
     /// Lists the agent's node only once it has instances or a caller needs it. Until then, the agent writes nothing to the cluster.
@@ -152,6 +155,7 @@ impl Settings {
             strict_sessions: false,
             connection_count_max: 10_000,
             instance_count_max: 20_000,
+            whole_copy_max: WHOLE_COPY_MAX,
             dns_resolvers: Vec::new(),
             joins_lazily: false,
             node_meta: BTreeMap::new(),

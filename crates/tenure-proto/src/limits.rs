@@ -13,3 +13,6 @@ pub const TEXT_BYTES_MAX: usize = 256;
 
 /// How long `Events.List` can wait for the rest of a growing group, in addition to `wait_ms`.
 pub const EVENT_GROUP_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// How often a watch stream gets a heartbeat, if its client has asked for them.
+pub const HEARTBEAT_INTERVAL_MS: u64 = 2000;

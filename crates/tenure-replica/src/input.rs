@@ -272,6 +272,12 @@ pub enum Read {
         /// It also counts as a change if a lease gets its first key with this prefix, which may be empty.
         key_prefix: Option<Bytes>,
     },
+    /// Like [`Read::LeaseChanges`], but only for leases that become late, recover, or end while they are late.
+    LatenessChanges {
+        /// The last change that was seen. `None`: all until now. Then the answer comes at once.
+        after: Option<u64>,
+        key_prefixes: KeyPrefixes,
+    },
     HashKv {
         revision: Revision,
     },
@@ -323,6 +329,25 @@ pub struct LeaseCursor {
     pub change: Option<u64>,
     /// The number of the last ended lease that was seen. 0: all until now.
     pub ended: u64,
+}
+
+/// A set of prefixes. Cheap to clone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyPrefixes(Arc<[Bytes]>);
+
+impl KeyPrefixes {
+    pub fn new(mut prefixes: Vec<Bytes>) -> KeyPrefixes {
+        prefixes.sort_unstable();
+        prefixes.dedup_by(|longer, shorter| longer.starts_with(shorter));
+        KeyPrefixes(prefixes.into())
+    }
+
+    /// Whether the key has one of them.
+    pub fn cover(&self, key: &[u8]) -> bool {
+        // None is a prefix of another, so only the last one before the key can match.
+        let before = &self.0[..self.0.partition_point(|prefix| **prefix <= *key)];
+        before.last().is_some_and(|prefix| key.starts_with(prefix))
+    }
 }
 
 /// See [`LeaseQuery::is_brief`].
@@ -434,6 +459,8 @@ pub enum WatchInput {
     },
     /// Asks for the progress of the whole stream, like etcd's `progress_request`.
     Progress,
+    /// The same, for a heartbeat. From then on, the stream also gets its progress while a watch starts at the next revision.
+    Heartbeat,
     /// The client has read this number of bytes that were sent for watch `id`.
     Credit {
         id: i64,

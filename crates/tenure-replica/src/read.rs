@@ -462,7 +462,9 @@ impl Reads {
                 );
             }
             Read::Barrier => out(ticket, Ok(Answer::Barrier)),
-            Read::Status | Read::LeaseChanges { .. } => unreachable!("the replica answers these itself"),
+            Read::Status | Read::LeaseChanges { .. } | Read::LatenessChanges { .. } => {
+                unreachable!("the replica answers these itself")
+            }
         }
     }
 

@@ -177,8 +177,9 @@ impl Hub {
                     self.end(*key, told, out);
                 }
             }
-            WatchInput::Progress => {
+            WatchInput::Progress | WatchInput::Heartbeat => {
                 if let Some(asked) = self.streams.get_mut(&stream) {
+                    asked.has_heartbeats |= matches!(request, WatchInput::Heartbeat);
                     asked.progress_asked = true;
                     self.answer_progress(stream, out);
                 }

@@ -8,6 +8,7 @@
 
 mod admission;
 mod capabilities;
+mod confirmations;
 mod decoding;
 mod encoded_body;
 mod errors;
@@ -46,6 +47,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
+use self::confirmations::Confirmations;
 use crate::auth::Auth;
 use crate::calls::caller::Caller;
 use crate::calls::response_memory::ResponseMemory;
@@ -120,6 +122,8 @@ pub(crate) struct Context {
     pub(crate) auth: Arc<Auth>,
     /// Limits the snapshots that are sent to clients at the same time.
     pub(crate) snapshots: Arc<Semaphore>,
+    pub(crate) confirmations: Arc<Confirmations>,
+    pub(crate) started_at: Instant,
 }
 
 /// Limits and thresholds. Nearly all of them are settings.

@@ -1,12 +1,13 @@
 """Watches. They can share a stream, and each resumes by itself when the stream breaks or moves."""
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
 from ._kv import KeyValue, key_value
-from ._net.hedge import PAUSE
+from ._net.hedge import PAUSE, jittered
 from ._net.supervisor import RESPONSE_TIMEOUT, Supervisor
 from ._net.watch_stream import FIRST_PING, KeyRange, WatchStream
 from ._runtime.clock import now
@@ -51,7 +52,7 @@ class Watches:
             stream = await self.supervisor.open_answered(method, etcd.WatchResponse, FIRST_PING)
         else:
             stream = await self.supervisor.open(method, etcd.WatchResponse)
-        self._feed = WatchStream(stream, response_timeout, has_pinged=needs_answer)
+        self._feed = WatchStream(stream, response_timeout, self.cluster.note_heartbeat, has_pinged=needs_answer)
         self.supervisor.add(self._feed.stream, self._feed.tick)
         return self._feed
 
@@ -80,7 +81,7 @@ class Watches:
             if error:
                 raise error
         except Unavailable, Compacted:
-            await asyncio.sleep(PAUSE)
+            await asyncio.sleep(jittered(PAUSE))
 
 
 class PinnedWatches(Watches):
@@ -105,6 +106,8 @@ class Watch:
         self.next_revision = start
         # How often the server has confirmed it.
         self.start_count = 0
+        # The last heartbeat says that all changes were returned that were acknowledged before this time.
+        self.confirmed_at = -math.inf
         self._watches = watches
         self._key_range = key_range
         self._subscription: tuple[WatchStream, int] | None = None
@@ -145,7 +148,7 @@ class Watch:
         try:
             return self._note(await self._receive())
         except Unavailable, Compacted:
-            await asyncio.sleep(PAUSE)
+            await asyncio.sleep(jittered(PAUSE))
             return None
 
     async def _next_response(self) -> etcd.WatchResponse:
@@ -155,7 +158,7 @@ class Watch:
                 return await self._receive()
             except Unavailable as error:
                 self._last_failure = str(error)
-                await asyncio.sleep(began + PAUSE - now())
+                await asyncio.sleep(began + jittered(PAUSE) - now())
         raise _closed()
 
     async def _receive(self) -> etcd.WatchResponse:
@@ -181,7 +184,8 @@ class Watch:
         elif self._progress:
             self._progress.MergeFrom(response)
         else:
-            self._progress = etcd.WatchResponse(header=response.header)
+            self._progress = etcd.WatchResponse()
+            self._progress.CopyFrom(response)
             self._inbox.put_nowait(self._progress)
 
     def _note(self, response: etcd.WatchResponse) -> list[Event]:
@@ -191,6 +195,8 @@ class Watch:
             self.next_revision = response.events[-1].kv.mod_revision + 1
         elif not (response.created and self.next_revision):
             self.next_revision = max(self.next_revision, response.header.revision + 1)
+        if response.HasField("heartbeat"):
+            self.confirmed_at = min(response.heartbeat.confirmed_at_ms / 1000, now())
         return [Event(key_value(event.kv), event.type == etcd.Event.DELETE) for event in response.events]
 
     async def fill(self) -> None:

@@ -179,6 +179,7 @@ export const FRAME = {
   'its last instance has failed': '最后一个实例已失效',
   'its process has failed': '进程异常退出',
   'a check warns': '有检查发出警告',
+  '{instances} instances: agents keep only the services that they use': '共 {instances} 个实例：Agent 只保留自己用到的服务',
   '{late} instances may have lost the cluster': '{late} 个实例可能已与集群失联',
   Search: '搜索',
   'The cluster has no leader, so the console cannot log in to list its members.': '集群没有 Leader，控制台无法登录并列出成员。',

@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::{OptionFuture, select_all};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tenure_client::{Get, Notice, Reason, Watch, Watcher, mvccpb::KeyValue};
+use tenure_client::{Get, Notice, Reason, RetryPause, Watch, Watcher, mvccpb::KeyValue};
 use tokio::{
     sync::watch,
     task::{JoinHandle, spawn_blocking},
@@ -29,7 +29,7 @@ use super::{
 };
 use crate::atomic_file;
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(2));
 
 /// A watch is silent if its member is cut off, or if the data was replaced by an older copy. So a set without changes is compared this often.
 const CHECK_PAUSE: Duration = Duration::from_secs(10);
@@ -289,15 +289,16 @@ enum WatchUpdate {
 
 impl Follower {
     async fn run(&mut self) {
+        let mut pause = RETRY_PAUSE;
         loop {
-            if let Err(error) = self.update().await {
+            if let Err(error) = self.update().await.inspect(|()| pause.reset()) {
                 self.mark_stale(error.to_string());
                 self.latest.send_if_modified(|latest| {
                     latest.is_denied = latest.is_denied || is_denial(&error);
                     false
                 });
                 self.watches.clear();
-                sleep(RETRY_PAUSE).await;
+                pause.wait().await;
             }
         }
     }

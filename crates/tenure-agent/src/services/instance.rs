@@ -16,6 +16,9 @@ const OUTPUT_BYTES_MAX: usize = 4096;
 /// The largest length of the name of a service and of the ID of an instance. Both fit into the name of a lease's holder.
 pub const NAME_BYTES_MAX: usize = 120;
 
+/// By default, an agent keeps a copy of all services while the cluster has at most this many instances.
+pub const WHOLE_COPY_MAX: usize = 10_000;
+
 /// A running copy of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {

@@ -1,18 +1,24 @@
-//! Polls the keys of this process's service instances, so that their registrations can repair keys that were changed or deleted. One
+//! Checks the keys of this process's service instances, so that their registrations can repair keys that were changed or deleted. One
 //! request covers many instances.
 //!
-//! A watch would not do: it reports no change when a cluster is restored from older data.
+//! Watches tell when a check is needed. They report no change when a cluster is restored from older data, so a watch that resumes causes
+//! a check too. Without heartbeats, the keys are checked regularly.
 
 use std::{
+    collections::HashMap,
     mem,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
 use futures_util::FutureExt;
-use tenure_client::{Client, Compare, Txn};
-use tokio::{sync::oneshot, time};
+use tenure_client::{Client, Compare, KeyWatch, SharedStream, Txn};
+use tokio::{
+    sync::{Notify, oneshot},
+    time,
+};
 
+/// The keys are checked at most this often.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The default of `--max-txn-ops`.
@@ -21,6 +27,7 @@ const TXN_KEYS_MAX: usize = 128;
 #[derive(Clone)]
 pub(super) struct KeyPoll {
     client: Client,
+    stream: SharedStream,
     /// `None` while no task runs. Each pass removes the keys for which nobody waits.
     expected: Arc<Mutex<Option<Vec<Expected>>>>,
 }
@@ -33,8 +40,8 @@ struct Expected {
 }
 
 impl KeyPoll {
-    pub(super) fn new(client: Client) -> KeyPoll {
-        KeyPoll { client, expected: Arc::default() }
+    pub(super) fn new(client: Client, stream: SharedStream) -> KeyPoll {
+        KeyPoll { client, stream, expected: Arc::default() }
     }
 
     /// Waits until the cluster does not confirm that the key has this revision, which is 0 for a missing key. It may return without a change.
@@ -49,9 +56,16 @@ impl KeyPoll {
     }
 
     async fn run(self) {
+        let changed = Arc::new(Notify::new());
+        let mut watches = HashMap::new();
         loop {
             time::sleep(POLL_INTERVAL).await;
             let Some(mut rest) = self.take() else { return };
+            let is_watched = self.watch(&rest, &mut watches, &changed);
+            if changed.notified().now_or_never().is_none() && is_watched && self.client.heartbeat().is_some()
+            {
+                self.lock().get_or_insert_default().append(&mut rest);
+            }
             while !rest.is_empty() {
                 let batch = rest.split_off(rest.len().saturating_sub(TXN_KEYS_MAX));
                 let all_match = batch.iter().fold(Txn::new(), |txn, expected| {
@@ -62,6 +76,27 @@ impl KeyPoll {
                 }
             }
         }
+    }
+
+    /// Makes `watches` have exactly these keys. Returns whether it had all of them.
+    fn watch(
+        &self,
+        keys: &[Expected],
+        watches: &mut HashMap<Box<str>, KeyWatch>,
+        changed: &Arc<Notify>,
+    ) -> bool {
+        let is_watched = |one: &Expected| watches.get(&one.key).is_some_and(|watch| !watch.has_ended());
+        let had_all = keys.iter().all(is_watched);
+        if !had_all || watches.len() != keys.len() {
+            let mut old = mem::take(watches);
+            for Expected { key, .. } in keys {
+                let start = || self.stream.notify_of(key.to_string(), Arc::clone(changed));
+                watches.entry(key.clone()).or_insert_with(|| {
+                    old.remove(key).filter(|watch| !watch.has_ended()).unwrap_or_else(start)
+                });
+            }
+        }
+        had_all
     }
 
     /// The keys for the next pass. `None` means that there are none, and that the next one needs a new task.

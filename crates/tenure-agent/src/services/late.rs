@@ -5,16 +5,17 @@ use std::{collections::BTreeSet, mem, pin::pin, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream};
 use tenure_client::{
-    Cache, Client, ClientError,
-    leases::{Lease, ListRequest, State},
+    Cache, Client, ClientError, RetryPause,
+    leases::{LEASES_PER_REQUEST_MAX, Lease, ListRequest, State},
 };
 use tokio::{sync::watch, time::sleep};
 
-use super::lease::rows;
+use super::{
+    late_watch::{Notice, Subscription},
+    lease::rows,
+};
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often to ask a cluster without a lease table again. Tenure can take the place of etcd while this process runs.
-const RETRY_PAUSE_ON_ETCD: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
 const FORGET_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -80,8 +81,15 @@ impl Late {
 
 /// The late leases that have a key with this prefix.
 pub async fn list(client: &Client, prefix: &str) -> Result<Late, ClientError> {
-    let request = ListRequest { key_prefix: prefix.to_owned().into(), ..ListRequest::default() };
-    Ok(Late { ids: late_ones(rows(client, request).await?), ..Late::default() })
+    Ok(Late {
+        ids: late_rows(client, prefix).await?.iter().map(|lease| lease.id).collect(),
+        ..Late::default()
+    })
+}
+
+async fn late_rows(client: &Client, prefix: &str) -> Result<Vec<Lease>, ClientError> {
+    let key_prefix = prefix.to_owned().into();
+    rows(client, ListRequest { key_prefix, state: State::Late.into(), ..ListRequest::default() }).await
 }
 
 /// Whether this lease is late.
@@ -91,27 +99,49 @@ pub async fn includes(client: &Client, id: i64) -> Result<bool, ClientError> {
 
 /// A result of the watch on leases.
 pub(super) enum Update {
-    /// All live leases.
+    /// All leases that are late, or were late before and still exist.
     All(Vec<Lease>),
     Changed(Vec<Lease>),
 }
 
-/// The leases that have a key with this prefix, and then their changes. After an error, it starts again.
-pub(super) fn updates(client: Client, prefix: String) -> impl Stream<Item = Result<Update, ClientError>> {
-    let follower = client.follow_leases(prefix.clone());
-    let probe = ListRequest { key_prefix: prefix.into(), limit: 1, ..ListRequest::default() };
-    stream::unfold((client, probe, follower, false), async |(client, probe, mut follower, is_etcd)| {
-        // A refused watch makes the client reconnect, which a refused list does not.
-        if is_etcd && let Err(error) = client.list_leases(probe.clone()).await {
-            return Some((Err(error), (client, probe, follower, true)));
-        }
-        let update = follower.next().await.map(|update| match update.is_complete {
-            true => Update::All(update.leases),
-            false => Update::Changed(update.leases),
-        });
-        let is_etcd = update.as_ref().is_err_and(ClientError::needs_upgrade);
-        Some((update, (client, probe, follower, is_etcd)))
-    })
+/// The changes of the subscription's leases. Whenever some may be missing, it lists the late ones. `known` has those so far.
+pub(super) fn updates(
+    client: Client,
+    subscription: Subscription,
+    known: watch::Receiver<Late>,
+) -> impl Stream<Item = Result<Update, ClientError>> {
+    stream::unfold(
+        (client, subscription, known, false),
+        async |(client, mut subscription, known, mut must_list)| {
+            let notice = if must_list { Notice::Started } else { subscription.next().await? };
+            let update = match notice {
+                Notice::Changed(leases) => Ok(Update::Changed(leases)),
+                Notice::Unsupported(error) => Err(error),
+                Notice::Started => {
+                    subscription.skip_queued();
+                    let known = known.borrow().ids.clone();
+                    let listed = Box::pin(list_again(&client, &subscription.prefix, known)).await;
+                    must_list = listed.is_err();
+                    listed.map(Update::All)
+                }
+            };
+            Some((update, (client, subscription, known, must_list)))
+        },
+    )
+}
+
+/// See [`Update::All`].
+async fn list_again(
+    client: &Client,
+    prefix: &str,
+    mut known: BTreeSet<i64>,
+) -> Result<Vec<Lease>, ClientError> {
+    let mut leases = late_rows(client, prefix).await?;
+    leases.iter().for_each(|lease| _ = known.remove(&lease.id));
+    for ids in Vec::from_iter(known).chunks(LEASES_PER_REQUEST_MAX) {
+        leases.extend(rows(client, ListRequest { ids: ids.to_vec(), ..ListRequest::default() }).await?);
+    }
+    Ok(leases)
 }
 
 /// Keeps the late leases up to date.
@@ -120,9 +150,13 @@ pub(super) async fn follow(
     late: watch::Sender<Late>,
 ) {
     let mut updates = pin!(updates);
+    let mut pause = RETRY_PAUSE;
     while let Some(update) = updates.next().await {
         match update {
-            Ok(Update::All(leases)) => late.send_modify(|late| late.replace(&leases)),
+            Ok(Update::All(leases)) => {
+                pause.reset();
+                late.send_modify(|late| late.replace(&leases));
+            }
             Ok(Update::Changed(leases)) => {
                 for lease in &leases {
                     late.send_if_modified(|late| late.update(lease));
@@ -131,12 +165,10 @@ pub(super) async fn follow(
             Err(error) if error.needs_upgrade() => {
                 // After a move to etcd, nothing would report that a late lease is renewed again.
                 late.send_if_modified(Late::clear);
-                sleep(RETRY_PAUSE_ON_ETCD).await;
             }
-            // The watch has ended, for example because another cluster has replaced this one.
             Err(error) => {
                 tracing::debug!(%error, "the late leases are listed again");
-                sleep(RETRY_PAUSE).await;
+                pause.wait().await;
             }
         }
     }
@@ -164,10 +196,6 @@ where
             });
         }
     }
-}
-
-fn late_ones(leases: Vec<Lease>) -> BTreeSet<i64> {
-    leases.into_iter().filter(is_late).map(|lease| lease.id).collect()
 }
 
 fn is_late(lease: &Lease) -> bool {
@@ -239,7 +267,7 @@ mod tests {
         ]);
         requests.advance_to(60_000).await;
         assert_eq!(late.borrow().ids, [1, 3].into());
-        assert_eq!(requests.marks_ms(), [0, 10_000, 20_000, 21_000, 21_000]);
+        assert!(matches!(requests.marks_ms()[..], [0, 0, 0, 500..=1000, 500..=1000]));
     }
 
     #[tokio::test(start_paused = true)]
@@ -247,7 +275,7 @@ mod tests {
         let outage = Err(ClientError::Connect { tried: Vec::new() });
         let (requests, late) =
             follow_answers(vec![Ok(Update::All(vec![lease(1, State::Late)])), outage, etcd()]);
-        requests.advance_to(999).await;
+        requests.advance_to(499).await;
         assert!(late.borrow().contains(1));
         requests.advance_to(1001).await;
         assert!(!late.borrow().contains(1));

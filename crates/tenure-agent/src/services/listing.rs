@@ -4,6 +4,7 @@ mod recovery;
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
+use futures_util::StreamExt;
 use tenure_client::{
     Answer, Cache, CacheFollower, CacheUpdate, Client, ClientError, Get, KeyRange, mvccpb::KeyValue,
 };
@@ -11,6 +12,7 @@ use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use self::recovery::{CHECK_EVERY, OUTDATED_AFTER, Protected, Recovery};
 use super::{
+    Services,
     changes::{Change, Reported, Revisions, Updates},
     instance::{INSTANCES, Instance, InstanceName, MAINTENANCE, NameError, State, check_name},
     late::{self, Late},
@@ -55,6 +57,9 @@ pub async fn list(client: &Client, service: Option<&str>) -> Result<Vec<Change>,
 pub struct Follower {
     #[doc(hidden)]
     pub prefixes: Prefixes,
+    /// Changes whenever a lease may have become late or recovered, even if no instance shows that.
+    #[doc(hidden)]
+    pub lease_news: watch::Receiver<()>,
     instances: Cache,
     maintenance: Cache,
     late: watch::Sender<Late>,
@@ -85,10 +90,12 @@ struct Tracker {
 }
 
 impl Follower {
-    pub(super) async fn start(client: &Client, service: Option<&str>) -> Result<Follower, ClientError> {
+    pub(super) async fn start(services: &Services, service: Option<&str>) -> Result<Follower, ClientError> {
+        let Services { client, stream, late_watch, .. } = services;
         let prefixes = Prefixes::of(service);
-        let cache =
-            async |prefix: &String| client.cache(prefix.clone()).max_stale(Duration::MAX).open().await;
+        let cache = async |prefix: &String| {
+            client.cache(prefix.clone()).max_stale(Duration::MAX).on_stream(stream).open().await
+        };
         // The leases are read before the keys, because a late lease that ended in between would look healthy.
         let (late, late_seen) = watch::channel(late::list(client, &prefixes.instances).await?);
         let instances = cache(&prefixes.instances).await?;
@@ -96,7 +103,11 @@ impl Follower {
         let mut task = JoinSet::new();
         let copy = instances.clone();
         let prefix = prefixes.instances.clone();
-        task.spawn(late::follow(late::updates(client.clone(), prefix.clone()), late.clone()));
+        let news = watch::Sender::new(());
+        let lease_news = news.subscribe();
+        let updates =
+            late::updates(Client::clone(client), late_watch.subscribe(prefix.clone()), late.subscribe());
+        task.spawn(late::follow(updates.inspect(move |_| news.send_replace(())), late.clone()));
         task.spawn(late::keep_forgetting(move || late::attached(copy.clone(), prefix.clone()), late.clone()));
         let (sender, protected) = watch::channel(Protected::default());
         let mut recovery_task = JoinSet::new();
@@ -109,6 +120,7 @@ impl Follower {
         ));
         let mut follower = Follower {
             prefixes,
+            lease_news,
             instances,
             maintenance,
             late,

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
+use tenure_client::RetryPause;
 use tokio::{sync::Semaphore, time::timeout};
 
-/// The pause before a retry. It starts with the minimum and doubles up to the maximum.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// When the next round is due, unless the health changes or the lease is lost before.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +27,7 @@ pub(super) trait Rounds {
 
 /// Returns after the last round. Each round holds a permit while it runs.
 pub(super) async fn repeat(rounds: &mut impl Rounds, permits: &Semaphore) {
-    let mut pause = RETRY_PAUSE_MIN;
+    let mut pause = RETRY_PAUSE;
     loop {
         let permit = permits.acquire().await.expect("it is never closed");
         // The box keeps the task small between two rounds.
@@ -36,13 +35,12 @@ pub(super) async fn repeat(rounds: &mut impl Rounds, permits: &Semaphore) {
         drop(permit);
         match next {
             Next::OnChange(revision) => {
-                pause = RETRY_PAUSE_MIN;
+                pause.reset();
                 rounds.changed(Some(revision)).await;
             }
             Next::AfterPause => {
                 // Without the box, each task would reserve room for this timer all the time.
-                let _ = Box::pin(timeout(pause, rounds.changed(None))).await;
-                pause = (pause * 2).min(RETRY_PAUSE_MAX);
+                let _ = Box::pin(timeout(pause.take(), rounds.changed(None))).await;
             }
             Next::Never => return,
         }
@@ -91,14 +89,17 @@ mod tests {
     async fn retries_slow_down_until_a_round_succeeds() {
         let results = [&[AfterPause; 7][..], &[OnChange(5), AfterPause, Never]].concat();
         let starts = starts_ms(&results, 0, &[60_000], &Semaphore::new(1)).await;
-        assert_eq!(starts, [0, 100, 300, 700, 1500, 3100, 5100, 7100, 60_000, 60_100]);
+        for (at, pause_ms) in [100, 200, 400, 800, 1600, 2000, 2000].into_iter().enumerate() {
+            assert!((pause_ms / 2..=pause_ms).contains(&(starts[at + 1] - starts[at])), "{starts:?}");
+        }
+        assert!(matches!(starts[8..], [60_000, 60_050..=60_100]), "{starts:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_change_does_not_wait_for_the_end_of_a_pause() {
         let starts =
-            starts_ms(&[AfterPause, AfterPause, AfterPause, Never], 0, &[150], &Semaphore::new(1)).await;
-        assert_eq!(starts, [0, 100, 150, 550]);
+            starts_ms(&[AfterPause, AfterPause, AfterPause, Never], 0, &[120], &Semaphore::new(1)).await;
+        assert!(matches!(starts[..], [0, 50..=100, 120, 320..=520]), "{starts:?}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -50,7 +50,16 @@ pub fn default_endpoints() -> Vec<String> {
 }
 
 pub(super) fn allows_multiplexing() -> bool {
-    let value = env::var("TENURE_MULTIPLEX").unwrap_or_default();
+    is_on("TENURE_MULTIPLEX")
+}
+
+pub(super) fn allows_spreading() -> bool {
+    is_on("TENURE_SPREAD")
+}
+
+/// A switch that is on by default.
+fn is_on(variable: &str) -> bool {
+    let value = env::var(variable).unwrap_or_default();
     tenure_text::switch(tenure_text::value(&value)).unwrap_or(true)
 }
 

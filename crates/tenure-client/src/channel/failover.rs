@@ -18,14 +18,11 @@ use tokio::{sync::watch, task::JoinSet, time};
 use super::{Client, activity::Activity, link::Link};
 use crate::panics::log;
 
-/// How often a member is probed while it serves watches. Without events, a watch on a hanging member looks like any other.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-
 /// With a single endpoint, the client waits this long for a response, and again for a ping, before it opens a new connection. Usually the
 /// member is just slow, and handshakes would add to its load.
 const REDIAL_HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
 
-/// A member is probed as long as such a value exists. All watches on a connection share the probes.
+/// As long as such a value exists, a member is probed whenever its heartbeat is overdue. All watches on a connection share the probes.
 #[derive(Debug)]
 pub(crate) struct Probe(Arc<watch::Receiver<bool>>);
 
@@ -166,7 +163,7 @@ impl Client {
 
     async fn probe_until_failure(&self, link: &Link, silence: Duration) {
         loop {
-            time::sleep(PROBE_INTERVAL).await;
+            link.until_silent().await;
             let has_refused = Arc::new(AtomicBool::new(false));
             let probed = (link.channel.clone(), Arc::clone(&has_refused));
             let ask = move |mut other: Link| {

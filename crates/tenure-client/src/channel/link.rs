@@ -51,6 +51,8 @@ pub(super) struct Connection {
     refuses_status: AtomicBool,
     /// Held by the call that asks for the status before a write.
     pub(super) asking: tokio::sync::Mutex<()>,
+    /// When a stream on it last got a heartbeat.
+    pub(super) heartbeat_at: Mutex<Option<time::Instant>>,
     /// The result of the probes, while a watch needs it.
     pub(super) has_failed: Mutex<Weak<watch::Receiver<bool>>>,
 }
@@ -98,6 +100,7 @@ impl Link {
             is_given_up: AtomicBool::new(false),
             refuses_status: AtomicBool::new(false),
             asking: tokio::sync::Mutex::default(),
+            heartbeat_at: Mutex::default(),
             has_failed: Mutex::default(),
         }))
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A stream without messages is asked for its progress this often. That also keeps a compaction from passing its position.
+/// A stream without messages or heartbeats is asked for its progress this often. That also keeps a compaction from passing its position.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// If no progress is reported within this time, the client sends a ping. Servers report none for a watch that starts at a future revision,

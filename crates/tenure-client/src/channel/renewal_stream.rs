@@ -19,6 +19,7 @@ use super::{
 use crate::{
     clock::Moment,
     error::{ClientError, Outcome},
+    retry_pause::RetryPause,
 };
 
 /// The hedge delay is the timeout divided by this number, within the limits below. The rest of the timeout is for connecting to another
@@ -130,7 +131,10 @@ impl<R: Renewal> RenewalStream<R> {
         let pair_delay = if is_single { hedge_delay.max(PAIR_DELAY_MIN) } else { hedge_delay + PAIR_DELAY };
         let hedge_delay = self.client.hedge_delay(hedge_delay);
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
-        let mut open = self.open.take().filter(|open| !self.client.has_better_login(&open.link));
+        let mut open = self.open.take();
+        open.take_if(|open| {
+            self.client.has_better_login(&open.link) || self.client.has_moved_home_from(&open.link)
+        });
         let first = open.as_ref().map(|open| open.link.clone()).or_else(|| self.client.current());
         let mut asked = first.clone();
         let began = Moment::now();
@@ -144,7 +148,7 @@ impl<R: Renewal> RenewalStream<R> {
         let mut last_error = None;
         // An error must not cancel the copies. On slow disks, new ones would need several more fsyncs.
         let own = async {
-            let mut pause = hedge_delay.min(RETRY_PAUSE_MIN);
+            let mut pause = RetryPause::new(hedge_delay.min(RETRY_PAUSE_MIN), hedge_delay);
             loop {
                 match ask_first(&self.client, open.take(), &mut asked, renewal.clone()).await {
                     Err(error) if error.is_transient() && began.until(Moment::now()) >= hedge_delay => {
@@ -156,8 +160,7 @@ impl<R: Renewal> RenewalStream<R> {
                     self.client.give_up(&link);
                 }
                 renewal = renewal.without_delay();
-                time::sleep(pause).await;
-                pause = (pause * 2).min(hedge_delay);
+                pause.wait().await;
             }
         };
         let answered = tokio::select! {

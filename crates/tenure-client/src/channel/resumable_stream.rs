@@ -7,8 +7,12 @@ use std::{
     time::Duration,
 };
 
-use tenure_proto::etcdserverpb::ResponseHeader;
-use tokio::{sync::watch, task::JoinSet, time};
+use tenure_proto::etcdserverpb::{ResponseHeader, WatchHeartbeat};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{self, Instant},
+};
 use tonic::{Code, Status, Streaming};
 
 use super::{
@@ -21,11 +25,13 @@ use super::{
 use crate::{
     error::{ClientError, Outcome, Reason},
     panics::log,
+    retry_pause::RetryPause,
 };
 
-/// The pause before a retry. It starts with the minimum and doubles up to the maximum.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(50), Duration::from_secs(2));
+
+/// How often the server gets the time on the client's clock. Its heartbeats lose 1 % of the time since then.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What to subscribe to, and how far the stream has got: all that it needs to continue on another connection.
 pub(crate) trait Position: Send + 'static {
@@ -46,16 +52,25 @@ pub(crate) trait Position: Send + 'static {
     /// Asks for an answer that moves the position, if the stream can do that.
     fn request_progress(_requests: &Self::Requests) {}
 
-    /// Asks for a heartbeat, unless the stream sends them by itself.
-    fn ping(_requests: &Self::Requests) {}
+    /// Sends a request that always gets an answer, if the stream can do that.
+    fn ping(&mut self, _requests: &Self::Requests) {}
 
-    /// Whether the stream gives heartbeats. If not, silence means nothing.
-    fn has_heartbeats(_requests: &Self::Requests) -> bool {
+    /// Whether the stream answers pings, or sends empty answers by itself. If not, silence means nothing.
+    fn shows_life(_requests: &Self::Requests) -> bool {
         true
     }
 
-    /// Whether an answer is only a heartbeat. This does not apply to the first one on a stream.
-    fn is_heartbeat(answer: &Self::Answer) -> bool;
+    /// Whether an answer only shows that the stream works. This does not apply to the first one on a stream.
+    fn is_empty(answer: &Self::Answer) -> bool;
+
+    fn heartbeat(_answer: &Self::Answer) -> Option<&WatchHeartbeat> {
+        None
+    }
+
+    /// Whether the program misses nothing if the stream is opened again. Only then does it follow a client that moves home.
+    fn resumes_without_loss(&self) -> bool {
+        true
+    }
 
     /// The next answer is the first one on a stream.
     fn restart(&mut self) {}
@@ -83,8 +98,9 @@ pub(crate) struct ResumableStream<P: Position> {
     /// The first endpoint that has accepted a stream, for errors.
     accepted_by: Arc<OnceLock<String>>,
     liveness: Liveness,
+    retry_pause: RetryPause,
     /// The pause before the next stream is opened.
-    retry_pause: Duration,
+    next_pause: Duration,
     /// The stream has begun at least once. After that, it reconnects forever. Before, a failure is returned.
     began_once: bool,
     last_error: Option<ClientError>,
@@ -100,6 +116,8 @@ struct Stream<P: Position> {
     requests: P::Requests,
     answers: Streaming<P::Answer>,
     activity: Arc<Activity>,
+    /// When a request last had the time on the client's clock, or earlier.
+    clock_sent_at: Instant,
 }
 
 /// A stream with its first answer.
@@ -116,7 +134,8 @@ impl<P: Position> ResumableStream<P> {
             opening: JoinSet::new(),
             accepted_by: Arc::default(),
             liveness: Liveness::new(),
-            retry_pause: Duration::ZERO,
+            retry_pause: RETRY_PAUSE,
+            next_pause: Duration::ZERO,
             began_once: false,
             last_error: None,
             outage: watch::Sender::new(None),
@@ -166,8 +185,13 @@ impl<P: Position> ResumableStream<P> {
         let Some(stream) = &self.stream else { return };
         P::request_progress(&stream.requests);
         if self.liveness.requested_early() && pings {
-            P::ping(&stream.requests);
+            self.position.ping(&stream.requests);
         }
+    }
+
+    /// Opens the stream again unless something arrives soon.
+    pub(crate) fn expect_answer(&mut self) {
+        self.liveness.requested_early();
     }
 
     /// Whether a part of the next message has just arrived.
@@ -192,11 +216,11 @@ impl<P: Position> ResumableStream<P> {
             biased;
             answer = receive(&stream.link, &mut stream.answers) => answer,
             () = stream.probe.failed() => Err(stream.link.hangs()),
-            () = time::sleep_until(self.liveness.due()), if P::has_heartbeats(&stream.requests) => {
+            () = time::sleep_until(self.liveness.due()), if P::shows_life(&stream.requests) => {
                 match self.liveness.step(stream.activity.received_at()) {
                     None => {}
                     Some(Step::RequestProgress) => P::request_progress(&stream.requests),
-                    Some(Step::Ping) => P::ping(&stream.requests),
+                    Some(Step::Ping) => self.position.ping(&stream.requests),
                     Some(Step::GiveUp) => {
                         let error = stream.link.hangs();
                         return self.failed(error);
@@ -206,13 +230,21 @@ impl<P: Position> ResumableStream<P> {
             }
         };
         match answer {
-            Ok(answer) if P::is_heartbeat(&answer) => {
+            Ok(answer) if P::is_empty(&answer) => {
                 self.liveness.heard();
+                self.follow_client();
                 Ok(true)
             }
             Ok(answer) => self.handle_response(answer),
             Err(error) => self.failed(error),
         }
+    }
+
+    /// Closes the stream if the client has moved home. The next step opens it there.
+    fn follow_client(&mut self) {
+        self.stream.take_if(|stream| {
+            self.client.has_moved_home_from(&stream.link) && self.position.resumes_without_loss()
+        });
     }
 
     async fn reopen(&mut self) -> Result<bool, ClientError> {
@@ -232,7 +264,7 @@ impl<P: Position> ResumableStream<P> {
     fn start_opening(&mut self) {
         let client = self.client.clone();
         let request = self.position.request();
-        let pause = self.retry_pause;
+        let pause = self.next_pause;
         let accepted_by = Arc::clone(&self.accepted_by);
         self.opening.spawn(async move {
             if !pause.is_zero() {
@@ -250,17 +282,30 @@ impl<P: Position> ResumableStream<P> {
     }
 
     fn handle_response(&mut self, answer: P::Answer) -> Result<bool, ClientError> {
-        let link = &self.stream.as_ref().expect("the answer came from it").link;
+        let Stream { link, requests, clock_sent_at, .. } =
+            &mut **self.stream.as_mut().expect("the answer came from it");
         if let Err(other_cluster) = self.cluster.check(P::header(&answer), &link.endpoint) {
             return self.failed(other_cluster);
         }
         self.liveness.heard();
         let begins = P::begins(&answer);
+        let has_heartbeat = P::heartbeat(&answer).is_some();
+        if let (Some(header), Some(heartbeat)) = (P::header(&answer), P::heartbeat(&answer)) {
+            self.client.note_heartbeat(link, header.raft_term, heartbeat);
+            if clock_sent_at.elapsed() >= CLOCK_INTERVAL {
+                *clock_sent_at = Instant::now();
+                P::request_progress(requests);
+            }
+        }
         match self.position.handle_response(answer) {
             Ok(()) => {
                 self.began_once |= begins;
-                self.retry_pause = Duration::ZERO;
+                self.retry_pause.reset();
+                self.next_pause = Duration::ZERO;
                 self.outage.send_if_modified(|outage| outage.take().is_some());
+                if has_heartbeat {
+                    self.follow_client();
+                }
                 Ok(true)
             }
             // etcd opens the stream with any token, and checks it when it creates the watch.
@@ -304,7 +349,7 @@ impl<P: Position> ResumableStream<P> {
         }
         log!(debug, %error, "the watch continues on a new connection");
         self.last_error = Some(error);
-        self.retry_pause = (self.retry_pause * 2).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+        self.next_pause = self.retry_pause.take();
         Ok(false)
     }
 }
@@ -328,7 +373,15 @@ impl<P: Position> Stream<P> {
         let probe = client.probe(link);
         let activity = Arc::clone(activity);
         Ok((
-            Box::new(Stream { link: link.clone(), _pooled: pooled, probe, requests, answers, activity }),
+            Box::new(Stream {
+                link: link.clone(),
+                _pooled: pooled,
+                probe,
+                requests,
+                answers,
+                activity,
+                clock_sent_at: Instant::now(),
+            }),
             first,
         ))
     }

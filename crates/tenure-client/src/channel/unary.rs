@@ -21,11 +21,12 @@ use super::{
     retries::{Repeat, RetryDecision, Rules, is_limited},
     write_id::{KnownSupport, Support, WriteId},
 };
-use crate::error::{ClientError, Outcome, Reason, reason::is_misplaced_write_id};
+use crate::{
+    error::{ClientError, Outcome, Reason, reason::is_misplaced_write_id},
+    retry_pause::RetryPause,
+};
 
-/// The pause before a retry. It starts with the minimum and doubles up to the maximum.
-const RETRY_PAUSE_MIN: Duration = Duration::from_millis(25);
-const RETRY_PAUSE_MAX: Duration = Duration::from_millis(400);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(25), Duration::from_millis(400));
 
 /// A firewall may have forgotten a connection that was idle for this long. It is checked before a call that is not hedged.
 const IDLE_MAX: Duration = Duration::from_secs(5);
@@ -134,7 +135,7 @@ impl Call<'_> {
     async fn run(&mut self) -> Result<(), ClientError> {
         let client = self.client;
         let timeout = client.timeout(self.rules);
-        let mut pause = RETRY_PAUSE_MIN;
+        let mut retry_pause = RETRY_PAUSE;
         let mut last: Option<ClientError> = None;
         loop {
             let began = Instant::now();
@@ -164,6 +165,7 @@ impl Call<'_> {
             if Instant::now() >= self.until {
                 return Err(last.unwrap_or(error));
             }
+            let pause = retry_pause.take();
             // A stuck member refuses slowly. If the timeout cut the next attempt short, its outcome would be unknown.
             let is_stuck = |error: &ClientError| error.reason() == Some(Reason::LeftBehind);
             if is_stuck(&error)
@@ -174,7 +176,6 @@ impl Call<'_> {
             }
             last = last.filter(|last| self.has_lost_id() && last.is_unknown()).or(Some(error));
             time::sleep_until(self.until.min(Instant::now() + pause)).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
         }
     }
 

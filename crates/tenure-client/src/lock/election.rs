@@ -21,7 +21,7 @@ use crate::{
     channel::Client,
     error::ClientError,
     renew::loss::Loss,
-    watch::{Notice, Watch, Watcher},
+    watch::{Watch, Watcher},
 };
 
 impl Client {
@@ -106,11 +106,12 @@ impl Observer {
     /// Waits until the holder may be different.
     async fn changed(&mut self, holder: Option<&KeyValue>) -> Result<(), ClientError> {
         while let Some(watcher) = &mut self.watcher {
-            match watcher.next_answer().await {
+            match watcher.next_update().await {
                 // The data may have been replaced while the watch was away.
-                Ok(_) if watcher.start_count() > 1 => self.watcher = None,
-                Ok(Some(Notice::Events { events, .. })) => {
-                    if events
+                Ok(update) if update.start_count > 1 => self.watcher = None,
+                Ok(update) => {
+                    if update
+                        .events
                         .into_iter()
                         .filter_map(|event| event.kv)
                         .any(|key| concerns_holder(&self.lock, holder, &key))
@@ -118,7 +119,6 @@ impl Observer {
                         return Ok(());
                     }
                 }
-                Ok(_) => {}
                 // The next watcher starts at the current revision.
                 Err(ClientError::Compacted { .. }) => self.watcher = None,
                 Err(error) => return Err(error),

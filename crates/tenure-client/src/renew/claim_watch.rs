@@ -3,17 +3,16 @@
 
 use std::{future, pin::Pin, time::Duration};
 
-use tokio::time;
-
 use crate::{
     channel::Client,
     claim_key::claim_key,
     leases::Grant,
+    retry_pause::RetryPause,
     watch::{Filter, Notice, Watch},
 };
 
 /// The pause before the watch is created again.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(500), Duration::from_secs(1));
 
 /// Completes when the claim may have been deleted.
 pub(super) type ClaimWatch = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -30,10 +29,11 @@ pub(super) fn of(client: &Client, granted: &Grant) -> ClaimWatch {
     let watch = Watch::key(key).start_revision(granted.header.revision + 1).without(Filter::Noput);
     let client = client.clone();
     Box::pin(async move {
+        let mut pause = RETRY_PAUSE;
         let mut watcher = loop {
             match client.watch(watch.clone()).await {
                 Ok(watcher) => break watcher,
-                Err(error) if error.is_transient() => time::sleep(RETRY_PAUSE).await,
+                Err(error) if error.is_transient() => pause.wait().await,
                 Err(_) => return,
             }
         };

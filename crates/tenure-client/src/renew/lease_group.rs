@@ -1,6 +1,6 @@
 //! Renews many leases of a process with few messages. Leases with the same TTL and secret are renewed together.
 //!
-//! Such a lease is lost only when the server says so. Holders of locks must stop earlier: they use a [`Session`](crate::Session).
+//! Such a lease is gone only when the server says so. Holders of locks must stop earlier: they use a [`Session`](crate::Session).
 
 use std::{
     collections::BTreeMap,
@@ -10,19 +10,24 @@ use std::{
 
 use tokio::{sync::Semaphore, time};
 
-use super::{CHILD_CHECK_INTERVAL, RENEWALS_PER_TTL, keep_alive::renew_after};
+use super::{CHILD_CHECK_INTERVAL, RENEWALS_PER_TTL, keep_alive::renew_after, loss::Loss};
 use crate::{
     channel::Client,
-    clock::Moment,
+    clock::{Deadline, Moment},
     error::ClientError,
     lease_id::LeaseId,
-    leases::{Grant, LEASES_PER_REQUEST_MAX, Renewals, State},
+    leases::{Grant, LEASES_PER_REQUEST_MAX, Renewals, Renewed, State},
     panics::{contain, log},
+    retry_pause::RetryPause,
 };
 
-/// The pause before a retry is this part of the TTL, but not longer than the maximum.
+/// The first pause before a retry is this part of the longest one. That is this part of the TTL, but not longer than the maximum.
+const RETRY_PAUSE_GROWTH: u32 = 4;
 const RETRY_PAUSES_PER_TTL: u32 = 20;
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Timers stop while the machine is suspended, so a wait for a deadline looks at the clock this often.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Leases that are renewed together; see [`Client::lease_group`].
 #[derive(Clone)]
@@ -46,6 +51,7 @@ struct Member {
     /// It has no permits, and is closed when the lease is lost. A channel would take six times the memory.
     kept: Arc<Semaphore>,
     condition: Option<Box<dyn Fn() -> bool + Send>>,
+    deadline: Deadline,
 }
 
 /// A lease of a group. Dropping it stops the renewals but does not revoke the lease, which then expires.
@@ -84,7 +90,7 @@ impl LeaseGroup {
             tokio::spawn(self.clone().renew(Arc::clone(&batch)));
             Members::new()
         });
-        let member = Member { kept: Arc::clone(&kept), condition: None };
+        let member = Member { kept: Arc::clone(&kept), condition: None, deadline: granted.deadline };
         members.insert(id, member).inspect(|replaced| replaced.kept.close());
         GroupLease { id, batch, group: self.clone(), kept }
     }
@@ -97,6 +103,8 @@ impl LeaseGroup {
         let mut renewals = new_stream();
         let mut pause = renew_after(ttl);
         let mut began = Moment::now();
+        let retry_pause_max = (ttl / RETRY_PAUSES_PER_TTL).min(RETRY_PAUSE_MAX);
+        let mut retry_pause = RetryPause::new(retry_pause_max / RETRY_PAUSE_GROWTH, retry_pause_max);
         loop {
             time::sleep(pause).await;
             if !self.stall_wait.is_zero() && began.until(Moment::now()) > ttl {
@@ -105,7 +113,10 @@ impl LeaseGroup {
             let Some(ids) = self.members(&batch) else { return };
             began = Moment::now();
             pause = match self.renew_once(&mut renewals, &batch, &ids).await {
-                Ok(()) => renew_after(ttl).saturating_sub(began.until(Moment::now())),
+                Ok(()) => {
+                    retry_pause.reset();
+                    renew_after(ttl).saturating_sub(began.until(Moment::now()))
+                }
                 Err(ClientError::OtherCluster { .. }) if renewals.is_cluster_replaced() => {
                     self.lose(&batch, &ids);
                     renewals = new_stream();
@@ -113,7 +124,7 @@ impl LeaseGroup {
                 }
                 Err(error) => {
                     log!(debug, %error, leases = ids.len(), "renewal failed");
-                    (ttl / RETRY_PAUSES_PER_TTL).min(RETRY_PAUSE_MAX)
+                    retry_pause.take()
                 }
             };
         }
@@ -134,8 +145,23 @@ impl LeaseGroup {
             let gone = renewed.exceptions.iter().filter(|lease| lease.state() == State::Unspecified);
             let gone = gone.map(|lease| LeaseId(lease.id)).filter(|id| !renewed.refused.contains(id));
             self.lose(batch, &gone.collect::<Vec<_>>());
+            self.move_deadlines(batch, ids, &renewed);
         }
         Ok(())
+    }
+
+    fn move_deadlines(&self, batch: &Batch, ids: &[LeaseId], renewed: &Renewed) {
+        let exceptions =
+            renewed.exceptions.iter().map(|lease| (lease.id, Duration::from_millis(lease.remaining_ms)));
+        let exceptions = BTreeMap::from_iter(exceptions);
+        let mut batches = self.lock();
+        let Some(members) = batches.get_mut(batch) else { return };
+        for id in ids {
+            if let Some(member) = members.get_mut(id) {
+                let remaining = exceptions.get(&id.0).copied().unwrap_or(batch.ttl);
+                member.deadline = member.deadline.max(renewed.deadline(remaining));
+            }
+        }
     }
 
     /// The leases of this batch that may be renewed. `None` means that it is empty, and that the next one needs a new task.
@@ -181,6 +207,21 @@ impl GroupLease {
     /// Waits until the server no longer knows the lease, or until another cluster has taken the place of the one that granted it.
     pub async fn gone(&self) {
         let _ = self.kept.acquire().await;
+    }
+
+    /// Like [`GroupLease::gone`], but it also returns when the lease may have expired, because no renewal was answered in time.
+    #[doc(hidden)]
+    pub async fn lost(&self) -> Loss {
+        let id = self.id;
+        loop {
+            let deadline =
+                self.group.lock().get(&self.batch).and_then(|members| Some(members.get(&id)?.deadline));
+            match deadline.map(|deadline| deadline.remaining()) {
+                None => return Loss::Gone { id },
+                Some(Duration::ZERO) => return Loss::Unanswered { id, last_error: None },
+                Some(remaining) => _ = time::timeout(remaining.min(CLOCK_CHECK_INTERVAL), self.gone()).await,
+            }
+        }
     }
 }
 

@@ -52,7 +52,7 @@ pub(crate) async fn health(call: Call) -> Result<Response> {
     // Details would name the endpoints, and the caller needs no token.
     let error = if call.agent.leader_poll.leader().await.is_err() {
         "the cluster is not available; the agent's log says why"
-    } else if call.agent.catalog.confirmed_at(None).await.is_err_and(|problem| !problem.is_forbidden()) {
+    } else if call.agent.catalog.first_read().await.is_err_and(|problem| !problem.is_forbidden()) {
         "the agent has not read the service list yet"
     } else {
         return livez(call).await;
@@ -61,13 +61,16 @@ pub(crate) async fn health(call: Call) -> Result<Response> {
 }
 
 pub(crate) async fn metrics(Call { agent, query, .. }: Call) -> Result<Response> {
-    let wants_problems = !query.has("problems") || query.switch("problems")?;
+    // All agents would report the same problems, and each check costs the cluster many requests.
+    let wants_problems =
+        if query.has("problems") { query.switch("problems")? } else { agent.nodes.is_among_first() };
     let problems = if wants_problems { problems::for_metrics(&agent).await } else { None };
     let problems_age = problems.as_ref().map_or(f64::NAN, |checked| checked.age().as_secs_f64());
     let is_available = agent.leader_poll.leader().await.is_ok();
-    // A user who may not read all services has a copy for each.
-    let oldest = || agent.catalog.coverage().values().map(|confirmed_at| confirmed_at.elapsed()).max();
-    let age = agent.catalog.age(None).await.ok().or_else(oldest).map_or(f64::NAN, |age| age.as_secs_f64());
+    agent.catalog.until_started().await;
+    // An agent that follows single services has a copy for each.
+    let oldest = agent.catalog.coverage().into_values().min();
+    let age = oldest.map_or(f64::NAN, |confirmed_at| confirmed_at.elapsed().as_secs_f64());
     let sets = agent.sets.snapshots();
     let config_age = sets.values().map(|set| set.latest.age()).max().unwrap_or_default().as_secs_f64();
     let (own_count, missing_count) = agent.local.counts();

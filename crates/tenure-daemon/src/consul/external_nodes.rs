@@ -59,6 +59,11 @@ enum Outcome {
 
 pub(crate) async fn register(agent: &Context, registration: &Registration) -> Result<()> {
     let NodeRecord { id, name, .. } = &registration.node;
+    // Any node may have this ID.
+    if !id.is_empty() && agent.catalog.is_partial() {
+        agent.catalog.age(None).await?;
+        agent.nodes.read_for(None).await;
+    }
     if agent.nodes.member(name).is_none() {
         // Agents join the list of nodes on demand, and one of them may have this name.
         let _ = timeout(VISIBLE_WAIT_MAX, agent.nodes.join_once()).await;

@@ -95,7 +95,12 @@ impl<'a> CatalogRead<'a> {
             agent.nodes.require_records()?;
         }
         self.read.until_newer(agent, &self.scope, self.service).await?;
-        agent.catalog.ask(self.service).await
+        let age = agent.catalog.ask(self.service).await?;
+        // Other answers are still useful without the details of nodes.
+        if !agent.nodes.read_for(self.service).await && self.needs_nodes {
+            return Err(Problem::unavailable("the agent cannot read the nodes from the cluster"));
+        }
+        Ok(age)
     }
 }
 

@@ -42,6 +42,9 @@ pub(crate) async fn create(mut call: Call) -> Result<Response> {
     let no_node = || Problem::refused("Missing node registration");
     let service_checks = terms.service_checks.iter().flatten().map(|check| &check.id);
     let ids: Vec<_> = terms.node_checks.iter().chain(service_checks).cloned().collect();
+    if !agent.nodes.read_named(|| vec![terms.node.to_lowercase()]).await {
+        return Err(retryable(Problem::unavailable("the agent cannot read the node from the cluster")));
+    }
     let watched = if let Some(node) = agent.nodes.find(&terms.node) {
         // Only the agent of the node runs its checks, so each check depends on it.
         terms.node_lease = (!ids.is_empty()).then_some(node.lease);

@@ -9,12 +9,12 @@ use std::{
 };
 
 use tenure_agent::services::CheckStatus;
-use tenure_client::{LeaseId, leases::LEASES_PER_REQUEST_MAX};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tenure_client::{LeaseId, RetryPause, leases::LEASES_PER_REQUEST_MAX};
+use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{consul_store::keys, context::Context, problem::Result};
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(2));
 
 /// The ID of a check is truncated to this length, so that the reason for a revoke fits into `tenure_client::limits::TEXT_BYTES_MAX`.
 const ID_CHARS_MAX: usize = 50;
@@ -30,11 +30,12 @@ pub(super) async fn repeat<'a, F: Future<Output = Result<Infallible>>>(
     agent: &'a Context,
     work: impl Fn(&'a Context) -> F,
 ) {
+    let mut pause = RETRY_PAUSE;
     loop {
         agent.nodes.until_joined().await;
         let Err(error) = work(agent).await;
         tracing::debug!(%error, "cannot end sessions now");
-        sleep(RETRY_PAUSE).await;
+        pause.wait().await;
     }
 }
 
@@ -42,7 +43,7 @@ pub(super) async fn repeat<'a, F: Future<Output = Result<Infallible>>>(
 /// created just after its check has failed.
 async fn watch_checks(agent: &Context) -> Result<Infallible> {
     let prefix = keys::checked_sessions(&agent.local.node.name);
-    let copy = agent.client.cache(prefix.clone()).open().await?;
+    let copy = agent.client.cache(prefix.clone()).on_stream(&agent.services.stream).open().await?;
     let mut checks = agent.local.check_changes.subscribe();
     let mut node_checks = agent.local.node_checks();
     loop {

@@ -7,7 +7,7 @@ mod lateness;
 use std::{mem, time::Duration};
 
 use tenure_agent::services::{Causes, Follower};
-use tenure_client::Client;
+use tenure_client::{Client, RetryPause};
 use tokio::{join, time::timeout};
 
 pub(crate) use self::keys::KeyHistory;
@@ -20,9 +20,9 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The first copy waits longer. It needs more of the history, and its local indexes are lower than those before the restart.
 const FIRST_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// How often to ask what the cluster has forgotten.
+/// How often to look what the cluster has forgotten. Its heartbeats say that. Without them, the agent asks.
 const POLL_EVERY: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
 
 pub(crate) struct History {
     instances: KeyHistory,
@@ -47,7 +47,7 @@ impl History {
         History {
             instances: KeyHistory::start(client, &prefixes.instances, Source::Instances),
             maintenance: KeyHistory::start(client, &prefixes.maintenance, Source::Maintenance),
-            lateness: Lateness::start(client, &prefixes.instances),
+            lateness: Lateness::start(client, &prefixes.instances, follower.lease_news.clone()),
             is_first: true,
         }
     }

@@ -1,20 +1,33 @@
-//! Polls the cluster for its leader, which also shows whether the cluster is available. Routes that need no token answer from the last
-//! result, so anonymous callers cause no requests to the cluster.
+//! Knows the cluster's leader, and so whether the cluster is available. It asks only if the heartbeats stop or show an election. Routes
+//! that need no token answer from the last result, so anonymous callers cause few requests to the cluster.
 
 use std::{sync::Arc, time::Duration};
 
-use tenure_client::{Client, etcdserverpb::Member};
-use tokio::{sync::watch, time::sleep};
+use tenure_client::{
+    Client, RetryPause,
+    etcdserverpb::{Member, StatusResponse},
+};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
+};
 
 use crate::problem::{Problem, Result};
 
+/// The shortest time between two successful requests.
 const PAUSE: Duration = Duration::from_secs(2);
-const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(500), Duration::from_secs(2));
+
+/// How long a caller waits for a new list of members.
+const REFRESH_WAIT_MAX: Duration = Duration::from_millis(500);
 
 pub(crate) struct LeaderPoll {
     client: Client,
     /// `None` until the first attempt has ended.
     members: watch::Sender<Option<Result<Members>>>,
+    /// When the last attempt has ended.
+    asked_at: watch::Sender<Instant>,
+    must_ask: Notify,
 }
 
 /// The `host:port` of members.
@@ -22,11 +35,17 @@ pub(crate) struct LeaderPoll {
 struct Members {
     leader: String,
     voters: Vec<String>,
+    raft_term: u64,
 }
 
 impl LeaderPoll {
     pub(crate) fn new(client: Client) -> LeaderPoll {
-        LeaderPoll { client, members: watch::Sender::new(None) }
+        LeaderPoll {
+            client,
+            members: watch::Sender::new(None),
+            asked_at: watch::Sender::new(Instant::now()),
+            must_ask: Notify::new(),
+        }
     }
 
     /// The `host:port` of the leader.
@@ -34,7 +53,13 @@ impl LeaderPoll {
         Ok(self.members().await?.leader)
     }
 
+    /// Heartbeats do not show a change of the members.
     pub(crate) async fn voters(&self) -> Result<Vec<String>> {
+        let mut asked_at = self.asked_at.subscribe();
+        if asked_at.borrow().elapsed() > PAUSE {
+            self.must_ask.notify_waiters();
+            let _ = timeout(REFRESH_WAIT_MAX, asked_at.changed()).await;
+        }
         Ok(self.members().await?.voters)
     }
 
@@ -60,9 +85,10 @@ impl LeaderPoll {
     }
 
     pub(crate) async fn run(self: Arc<Self>) {
+        let mut retry_pause = RETRY_PAUSE;
         loop {
             let new = self.ask().await;
-            let pause = if new.is_ok() { PAUSE } else { PAUSE_AFTER_ERROR };
+            let raft_term = new.as_ref().ok().map(|members| members.raft_term);
             let old = self.members.borrow().clone();
             // Each blocked query for keys waits for a change.
             if old.as_ref() != Some(&new) {
@@ -75,20 +101,30 @@ impl LeaderPoll {
                 }
                 _ => {}
             }
-            sleep(pause).await;
+            self.asked_at.send_replace(Instant::now());
+            let Some(raft_term) = raft_term else {
+                retry_pause.wait().await;
+                continue;
+            };
+            retry_pause.reset();
+            sleep(PAUSE).await;
+            tokio::select! {
+                () = self.client.while_leader_stays(raft_term) => {}
+                () = self.must_ask.notified() => {}
+            }
         }
     }
 
     async fn ask(&self) -> Result<Members> {
         // A linearizable read fails without a quorum, and moves the client to a member that has one.
         let members = self.client.member_list(true).await?.members;
-        let id = self.client.status().await?.leader;
+        let StatusResponse { leader: id, raft_term, .. } = self.client.status().await?;
         let leader = members.iter().find(|member| member.id == id).map(place);
         // The read has shown that there is a leader. But a proxy may have sent the second request to a member that is cut off.
         let leader = leader.or_else(|| Some(self.members.borrow().clone()?.ok()?.leader));
         let leader = leader.ok_or_else(|| Problem::unavailable("the cluster has no leader"))?;
         let voters = members.iter().filter(|member| !member.is_learner).map(place).collect();
-        Ok(Members { leader, voters })
+        Ok(Members { leader, voters, raft_term })
     }
 }
 

@@ -3,32 +3,34 @@
 //! The cluster does not store these instances, so libraries do not see them. Members have no leases, so each agent
 //! checks for itself whether they answer.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use hyper::Uri;
 use tenure_agent::services::{Health, Instance, Record, Revisions, State};
-use tenure_client::{Client, Put};
+use tenure_client::{Client, Put, RetryPause};
 use tenure_reports::{
     status::{Connections, cluster_through},
     view::Member,
 };
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{catalog::Catalog, instance::CheckedInstance};
 use crate::local::{DETAILS, Details};
 
 pub(crate) const SERVICE: &str = "consul";
 
-/// Every agent asks every member, also over weak links. Once a member fails, the pause starts at [`RETRY_PAUSE`], and doubles.
+/// An agent asks every member this often while callers use the service. Once a member fails, the pause starts at [`RETRY_PAUSE`], and doubles.
 const PAUSE: Duration = Duration::from_secs(30);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), PAUSE);
+
+/// The same until the agent has a first list.
+const FIRST_RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
+
+/// The longest blocking query. After this time without a caller, the agent asks only this often, and when a caller comes.
+const IDLE_AFTER: Duration = Duration::from_secs(600);
 
 /// A change of the members has no revision, so it gives the agent local indexes. This key is in the range of the nodes. Writing it raises
 /// the shared indexes of all agents above the local ones.
@@ -37,14 +39,14 @@ pub(crate) const CHANGE_KEY: &str = "/consul/node-change";
 #[derive(Default)]
 pub(crate) struct Servers {
     instances: watch::Sender<Vec<Arc<CheckedInstance>>>,
-    /// Until then, a change needs no new index. So agents start with the same indexes.
-    was_read: AtomicBool,
+    /// When a caller last read them. Until the first one, a change needs no new index. So agents start with the same indexes.
+    read_at: watch::Sender<Option<Instant>>,
 }
 
 impl Servers {
     /// Empty unless [`Servers::run`] has reached the cluster. A member that does not answer is late.
     pub(crate) fn instances(&self) -> Vec<Arc<CheckedInstance>> {
-        self.was_read.store(true, Ordering::Relaxed);
+        self.read_at.send_replace(Some(Instant::now()));
         self.instances.borrow().clone()
     }
 
@@ -62,16 +64,18 @@ impl Servers {
 
     pub(crate) async fn run(self: Arc<Self>, client: Client, catalog: Arc<Catalog>) {
         // The first list does not wait for a member that hangs.
+        let mut retry_pause = FIRST_RETRY_PAUSE;
         let first = loop {
             match client.member_list(false).await {
                 Ok(list) => break list.members,
-                Err(_) => sleep(RETRY_PAUSE).await,
+                Err(_) => retry_pause.wait().await,
             }
         };
         let has_changed = self.replace(first.into_iter().map(|member| (member.into(), true)), &catalog);
         let mut unwritten_count = usize::from(has_changed);
         let mut retry_pause = RETRY_PAUSE;
-        let connections = Connections::default();
+        let mut connections = Connections::default();
+        let mut read_at = self.read_at.subscribe();
         loop {
             // An outage keeps the last list, as for all other services.
             if let Ok(cluster) = cluster_through(&client, &connections).await {
@@ -84,8 +88,15 @@ impl Servers {
                 unwritten_count -= 1;
             }
             let all_answer = self.instances.borrow().iter().all(|one| one.state == State::Healthy);
-            sleep(if all_answer { PAUSE } else { retry_pause }).await;
-            retry_pause = if all_answer { RETRY_PAUSE } else { PAUSE.min(2 * retry_pause) };
+            if all_answer {
+                retry_pause.reset();
+            }
+            if read_at.borrow_and_update().is_none_or(|at| at.elapsed() >= IDLE_AFTER) {
+                connections = Connections::default();
+                let _ = timeout(IDLE_AFTER, read_at.changed()).await;
+            } else {
+                sleep(if all_answer { PAUSE } else { retry_pause.take() }).await;
+            }
         }
     }
 
@@ -95,7 +106,7 @@ impl Servers {
         new.sort_by(|one, other| one.id.cmp(&other.id));
         let old = self.instances.send_replace(new.clone());
         let has_changed = old.iter().map(|one| &one.instance).ne(new.iter().map(|one| &one.instance));
-        let needs_index = has_changed && self.was_read.load(Ordering::Relaxed);
+        let needs_index = has_changed && self.read_at.borrow().is_some();
         if needs_index {
             let [old, new] = [&old, &new].map(|all| all.iter().map(|one| (&one.id, &one.record.address)));
             catalog.list().note_local_change(SERVICE, old.ne(new));

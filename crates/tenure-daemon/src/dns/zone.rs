@@ -153,6 +153,14 @@ impl Zone {
         if own.name.eq_ignore_ascii_case(name) {
             return Found::of(self.style().node_targets(&own.record()));
         }
+        // The targets of SRV records are such names, so they must not need a copy of everything.
+        if self.agent.catalog.is_partial()
+            && self.agent.nodes.read_named(|| vec![name.to_lowercase()]).await
+            && (self.agent.settings.max_stale.is_none() || !self.agent.is_cut_off())
+            && let Some(targets) = self.other_node(name)
+        {
+            return Found::of(targets);
+        }
         let has_copy = self.has_copy().await;
         // A copy that is too old must not answer.
         if !has_copy && self.agent.settings.max_stale.is_some() {
@@ -186,7 +194,9 @@ impl Zone {
     }
 
     async fn check_copy(&self, service: Option<&str>) -> Result<(), Problem> {
-        check_age(self.agent.catalog.ask(service).await?, self.agent.settings.max_stale)
+        let age = self.agent.catalog.ask(service).await?;
+        self.agent.nodes.read_for(service).await;
+        check_age(age, self.agent.settings.max_stale)
     }
 
     async fn has_copy(&self) -> bool {

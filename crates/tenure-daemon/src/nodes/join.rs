@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
+use futures_util::future::BoxFuture;
 use tenure_agent::services::node::{key, record_key};
-use tenure_client::{Compare, Get, Grant, LeaseId, Put, Txn, leases::NewLease};
+use tenure_client::{Compare, Get, Grant, LeaseId, Loss, Put, Txn, leases::NewLease};
 use tokio::time::{sleep, timeout};
 
 use super::{Node, Nodes, RETRY_PAUSE, name::Verdict};
@@ -35,7 +36,7 @@ impl Nodes {
             };
             let earlier = LeaseId(stored.lease);
             let grant = self.lease((verdict == Some(Verdict::Resume)).then_some(earlier)).await?;
-            let alive = self.client.hold(&grant, None);
+            let alive = self.keep_alive(&grant);
             if self.write(grant.id, stored.mod_revision, &mut has_record).await? {
                 if verdict == Some(Verdict::Replace) {
                     self.discard(earlier, "another agent has taken over its node").await;
@@ -53,10 +54,21 @@ impl Nodes {
         self.own.send_replace(Some(Ok(grant.id)));
         Err(tokio::select! {
             problem = self.stay(grant.id, has_record) => problem,
-            loss = alive.lost() => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
+            loss = alive => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
             never = self.guard_name(&grant) => match never {},
             never = self.keep_reaping(grant.id) => match never {},
         })
+    }
+
+    /// Renews the lease from now on. The result waits for its loss.
+    fn keep_alive(&self, grant: &Grant) -> BoxFuture<'static, Loss> {
+        // etcd has no messages that renew several leases.
+        if grant.uses_etcd_api {
+            let alive = self.client.hold(grant, None);
+            return Box::pin(async move { alive.lost().await });
+        }
+        let lease = self.group.keep(grant);
+        Box::pin(async move { lease.lost().await })
     }
 
     fn warn_if_cloned(&self) {

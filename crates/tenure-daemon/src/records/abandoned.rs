@@ -1,7 +1,7 @@
 //! Finds late instances in the cluster and rewrites their values as critical, for `tasks/abandoned.rs`. A key keeps its lease, so its
 //! agent restores the value when it returns.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tenure_agent::services::{
     changes::Change,
@@ -16,6 +16,9 @@ use tenure_client::{
 };
 
 use super::node_leases::{find, has_grace_of_agent};
+
+/// For more services, one list of all late leases is cheaper.
+const LISTS_MAX: usize = 50;
 
 /// It tells this mark from a failed check.
 pub(crate) const OUTPUT: &str = "its agent has stopped or is unreachable";
@@ -43,11 +46,25 @@ pub(crate) struct LateInstance {
 }
 
 impl LateInstance {
-    /// Those that the user can see.
-    pub(crate) async fn list(client: &Client) -> Result<Vec<LateInstance>, ClientError> {
-        let request =
-            ListRequest { key_prefix: INSTANCES.into(), state: State::Late.into(), ..ListRequest::default() };
-        find(client, request, LateInstance::all_of).await
+    /// Those of these services that the user can see, and perhaps others.
+    pub(crate) async fn list(
+        client: &Client,
+        services: BTreeSet<&str>,
+    ) -> Result<Vec<LateInstance>, ClientError> {
+        let prefixes = match services.len() {
+            ..=LISTS_MAX => services.iter().map(|service| format!("{INSTANCES}{service}/")).collect(),
+            _ => vec![INSTANCES.to_owned()],
+        };
+        let mut late = Vec::new();
+        for prefix in prefixes {
+            let request = ListRequest {
+                key_prefix: prefix.into(),
+                state: State::Late.into(),
+                ..ListRequest::default()
+            };
+            late.extend(find(client, request, LateInstance::all_of).await?);
+        }
+        Ok(late)
     }
 
     fn all_of(lease: &Lease) -> Vec<LateInstance> {

@@ -45,7 +45,10 @@ fn misleading_revision(one: &CheckedInstance) -> Option<i64> {
 }
 
 async fn mark_all(agent: &Context, skipped: &mut HashSet<i64>) -> Result<(), ClientError> {
-    let mut late = LateInstance::list(&agent.client).await?;
+    let mut misleading = agent.catalog.list().shared(None);
+    misleading.retain(|one| misleading_revision(one).is_some_and(|revision| !skipped.contains(&revision)));
+    let services = misleading.iter().map(|one| one.service.as_str()).collect();
+    let mut late = LateInstance::list(&agent.client, services).await?;
     // The copy shows what others have marked. So agents with different orders share the work.
     late.shuffle(&mut rand::rng());
     let mut denied_services = HashSet::new();

@@ -248,7 +248,8 @@ async fn explain(agent: Arc<Context>, mut removed: BTreeSet<OwnInstance>) -> Fin
 
 /// Reads for how long these instances have been late. Returns none if it should be called again.
 async fn date(agent: Arc<Context>, undated: BTreeSet<OwnInstance>) -> Finding {
-    let late = match LateInstance::list(&agent.client).await {
+    let services = undated.iter().map(|name| name.service.as_str()).collect();
+    let late = match LateInstance::list(&agent.client, services).await {
         Err(error) if error.is_transient() => {
             sleep(RETRY_PAUSE).await;
             return Finding::Dates(LateTimes::new());

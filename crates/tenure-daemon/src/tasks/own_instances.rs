@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::{
     context::Context,
-    copies::catalog::{RECOVERY_MAX, Scope},
+    copies::catalog::RECOVERY_MAX,
     local::{OwnInstance, split_id},
 };
 
@@ -61,7 +61,7 @@ pub(crate) async fn run(agent: Arc<Context>, was_cut_off: bool) {
 
 async fn keep_pinning(agent: &Context, phases: watch::Sender<Phase>) {
     let mut changes = agent.local.check_changes.subscribe();
-    let mut list_changes = agent.catalog.subscribe(Scope::Everything);
+    let mut list_changes = agent.catalog.list().changes();
     let mut node_changes = agent.local.node_checks();
     let mut failures = BTreeSet::new();
     agent.catalog.until_started().await;
@@ -74,7 +74,7 @@ async fn keep_pinning(agent: &Context, phases: watch::Sender<Phase>) {
         }
         let has_own_changes =
             changes.borrow_and_update().has_changed() | node_changes.borrow_and_update().has_changed();
-        let has_list_changes = list_changes.index.borrow_and_update().has_changed();
+        let has_list_changes = list_changes.borrow_and_update().has_changed();
         if has_own_changes || has_list_changes || phase != before || !failures.is_empty() {
             failures = update(agent, phase, &failures).await;
         }

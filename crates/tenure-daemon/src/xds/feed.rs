@@ -65,8 +65,8 @@ impl Feed {
                 _ = ticks.tick() => {
                     hosts.forget_unused();
                     self.state().clusters.remove_expired(agent, &mut recovery);
-                    // The catalog stops following a single service if the user loses its permission.
-                    if agent.catalog.is_limited() {
+                    // The catalog stops following a single service if it cannot read it.
+                    if agent.catalog.follows_singles() {
                         unfinished.extend(self.state().services.keys().cloned());
                     }
                     mem::take(&mut unfinished)

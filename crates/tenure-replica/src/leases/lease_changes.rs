@@ -5,6 +5,7 @@
 
 mod arrivals;
 mod late;
+mod late_watchers;
 mod queues;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,10 +22,11 @@ use tenure_state::refusal::Refusal;
 
 use self::arrivals::Arrivals;
 use self::late::LateLeases;
+use self::late_watchers::LateWatchers;
 use self::queues::Queues;
 use crate::effect::LeaseChanges;
 use crate::ids::Ticket;
-use crate::input::LeaseCursor;
+use crate::input::{KeyPrefixes, LeaseCursor};
 
 /// How many changes are kept for watchers that are behind.
 const KEPT_MAX: usize = 100_000;
@@ -45,6 +47,7 @@ pub(crate) struct LeaseWatch {
     /// `late` and `queues` learn next from the leases after this one. `None` once they know all leases.
     scan: Option<Option<LeaseId>>,
     late: LateLeases,
+    late_watchers: LateWatchers,
     queues: Queues,
     arrivals: Arrivals,
     /// How many events of the unfinished entry are recorded.
@@ -101,10 +104,7 @@ impl LeaseWatch {
         ids: Arc<BTreeSet<LeaseId>>,
         key_prefix: Option<&[u8]>,
     ) {
-        if self.until.is_none() {
-            self.scan = Some(None);
-        }
-        self.until = Some(now + RECORD_FOR);
+        self.keep_recording(now);
         let starts_late = self.bugs.has(Bug::PositionIgnored) && cursor.change.is_none();
         let cursor = if starts_late { LeaseCursor::default() } else { cursor };
         let key_prefix = key_prefix.map(arrivals::kept_part);
@@ -113,14 +113,38 @@ impl LeaseWatch {
         self.waiting.insert(ticket, Waiting { user, cursor, ids, key_prefix, has_missed_arrivals });
     }
 
+    /// Like [`LeaseWatch::ask`], for [`Read::LatenessChanges`](crate::input::Read::LatenessChanges).
+    pub(crate) fn ask_lateness(
+        &mut self,
+        now: Nanos,
+        ticket: Ticket,
+        user: Option<Arc<str>>,
+        after: Option<u64>,
+        key_prefixes: KeyPrefixes,
+    ) {
+        self.keep_recording(now);
+        self.late_watchers.ask(ticket, user, after, key_prefixes);
+    }
+
+    fn keep_recording(&mut self, now: Nanos) {
+        if self.until.is_none() {
+            self.scan = Some(None);
+        }
+        self.until = Some(now + RECORD_FOR);
+    }
+
+    fn has_watchers(&self) -> bool {
+        !self.waiting.is_empty() || !self.late_watchers.is_empty()
+    }
+
     /// Returns whether this ticket has waited.
     pub(crate) fn forget(&mut self, ticket: Ticket) -> bool {
-        self.waiting.remove(&ticket).is_some()
+        self.waiting.remove(&ticket).is_some() || self.late_watchers.forget(ticket)
     }
 
     /// Users or roles have changed. Removes and returns the watchers that have not logged in but must, or whose user was deleted.
     pub(crate) fn permissions_changed(&mut self, state: &State) -> Vec<(Ticket, Refusal)> {
-        let mut refused = Vec::new();
+        let mut refused = self.late_watchers.remove_refused(state);
         self.waiting.retain(|ticket, waiting| {
             state.may_connect(waiting.user.as_deref()).map_err(|why| refused.push((*ticket, why))).is_ok()
         });
@@ -134,6 +158,7 @@ impl LeaseWatch {
             recent: Recent { changes: VecDeque::new(), last: self.recent.last + 1 },
             until: self.until,
             waiting: std::mem::take(&mut self.waiting),
+            late_watchers: std::mem::take(&mut self.late_watchers).restarted(),
             scan: self.until.map(|_| None),
             arrivals: self.until.map(|_| std::mem::take(&mut self.arrivals)).unwrap_or_default(),
             bugs: self.bugs,
@@ -154,6 +179,9 @@ impl LeaseWatch {
         }
         for event in &events[recorded..] {
             self.arrivals.key_changed(event);
+            if self.late.is_late(event.record.lease) {
+                self.late_watchers.key_written(event);
+            }
             for id in self.queues.key_changed(event).filter(|id| state.lease(*id).is_some()) {
                 self.recent.push(Changed::Live(id));
             }
@@ -172,6 +200,7 @@ impl LeaseWatch {
             self.queues.found(&row.terms);
             if self.late.changed(row, state.clock()) {
                 self.recent.push(Changed::Live(row.terms.id));
+                self.late_watchers.changed(state, row.terms.id);
             }
         }
         match &applied.reply {
@@ -184,6 +213,9 @@ impl LeaseWatch {
             _ => {}
         }
         for lease in &applied.ended {
+            if self.late.is_late(lease.terms.id) {
+                self.late_watchers.ended(lease);
+            }
             self.late.ended(lease.terms.id);
             self.queues.ended(&lease.terms);
             // The others have a number, which watchers compare with their cursor.
@@ -210,6 +242,7 @@ impl LeaseWatch {
         }
         for id in late {
             self.recent.push(Changed::Live(id));
+            self.late_watchers.changed(state, id);
         }
         for (id, resource) in holders {
             self.recent.push(Changed::Holds(id, resource));
@@ -218,17 +251,17 @@ impl LeaseWatch {
             self.recent.push(Changed::Arrived(id, prefix));
         }
         self.arrivals.sweep(now, self.waiting.values().filter_map(|waiting| waiting.key_prefix.as_ref()));
-        if !self.waiting.is_empty() {
+        if self.has_watchers() {
             self.until = Some(now + RECORD_FOR);
         } else if until < now {
             self.until = None;
             self.restart();
         }
-        let mut answers = Vec::new();
         if self.scan.is_some() {
             // Changes of leases that are not known yet could be missed.
-            return answers;
+            return Vec::new();
         }
+        let mut answers = self.late_watchers.turn(state, clock);
         self.waiting.retain(|ticket, waiting| {
             let answer = self.recent.answer(state, clock, waiting);
             let is_waiting = answer.is_none();
@@ -250,12 +283,12 @@ impl LeaseWatch {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.scan.is_some() || self.queues.has_work()
+        self.scan.is_some() || self.queues.has_work() || self.late_watchers.has_work()
     }
 
     /// When the TTL of the next lease with a grace period may run out, on the lease clock.
     pub(crate) fn next_late(&self) -> Option<Nanos> {
-        self.late.next().filter(|_| !self.waiting.is_empty())
+        self.late.next().filter(|_| self.has_watchers())
     }
 }
 

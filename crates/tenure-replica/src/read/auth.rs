@@ -23,7 +23,8 @@ pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(
         | Read::Queues(_)
         | Read::Timeline { .. }
         | Read::CachePrefixes
-        | Read::LeaseChanges { .. } => state.may_connect(user),
+        | Read::LeaseChanges { .. }
+        | Read::LatenessChanges { .. } => state.may_connect(user),
         Read::HashKv { .. } | Read::Fingerprint => state.may_administer(user),
         Read::Auth(read) => match read {
             AuthRead::User(name) => state.may_see_user(user, name),

@@ -184,6 +184,12 @@ impl Replica {
                     Err(refusal) => self.answer(ticket, Err(refusal.into())),
                 }
             }
+            (Read::LatenessChanges { after, key_prefixes }, _) => {
+                match self.state.may_connect(user.as_deref()) {
+                    Ok(()) => self.lease_changes.ask_lateness(now, ticket, user, after, key_prefixes),
+                    Err(refusal) => self.answer(ticket, Err(refusal.into())),
+                }
+            }
             (read, Consistency::Linearizable) => self.reads.add(ticket, Asked { user, read }, now, clock),
             (read, Consistency::Serializable) => self.with_reads(|reads, state, out| {
                 reads.add_serializable(state, ticket, Asked { user, read }, now, clock, out);

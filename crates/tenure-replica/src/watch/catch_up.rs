@@ -151,15 +151,17 @@ impl Hub {
         }
         on.progress_asked = false;
         let watched = on.watchers > 0;
-        if watched && self.all_started(stream) {
+        // A watch usually starts after the revision of a read. In a quiet cluster, it would never get a heartbeat.
+        let start_max = Revision(self.revision.0 + i64::from(on.has_heartbeats));
+        if watched && self.all_start_by(stream, start_max) {
             out.push((stream, WatchOutput::Progress { id: -1, revision: self.revision }));
         }
     }
 
-    fn all_started(&mut self, stream: StreamId) -> bool {
+    fn all_start_by(&mut self, stream: StreamId, start_max: Revision) -> bool {
         let of_stream = (stream, Revision(i64::MIN), 0)..=(stream, Revision(i64::MAX), WatcherKey::MAX);
         while let Some(last) = self.future.range(of_stream.clone()).next_back().copied() {
-            if last.1 > self.revision {
+            if last.1 > start_max {
                 return false;
             }
             self.future.remove(&last);

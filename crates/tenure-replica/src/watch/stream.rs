@@ -8,6 +8,7 @@ pub(super) struct Stream {
     pub unsynced: u32,
     /// The client asked for progress and has no response yet. Several requests get one response.
     pub progress_asked: bool,
+    pub has_heartbeats: bool,
     /// Unread bytes of cancelled watches.
     pub orphaned: u64,
 }

@@ -74,6 +74,11 @@ pub enum Detail {
         healthy: usize,
         late: usize,
     },
+    /// The cluster has more than `max` instances, so by default, agents have no copy of all services.
+    CatalogLarge {
+        instances: usize,
+        max: usize,
+    },
     ServiceInMaintenance,
     ServiceWarning,
     NodeFailing {
@@ -159,6 +164,7 @@ kinds! {
     LeaseLate             "lease_late"              Warning;
     ExpiryBurst           "expiry_burst"            Notice;
     LongQueue             "long_queue"              Notice;
+    CatalogLarge          "catalog_large"           Notice;
 }
 
 impl Severity {
@@ -210,6 +216,9 @@ fn sentence(name: &Text, detail: &Detail) -> String {
         }
         ServiceCutOff { late, .. } => format!(
             "{late} instances of service {name} may have lost the cluster; for up to 15 minutes, agents list those that accept connections"
+        ),
+        CatalogLarge { instances, max } => format!(
+            "the cluster has {instances} instances; above {max}, agents keep only the services that they use, unless --whole-copy-max is higher"
         ),
         ServiceInMaintenance => format!("all instances of service {name} are in maintenance"),
         ServiceWarning => format!("a check of service {name} warns"),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use tenure_agent::{
     cron::local_ms,
     services::{
-        CheckStatus, Instance, Level, Removal, State, is_cut_off, list_instances,
+        CheckStatus, Instance, Level, Removal, State, WHOLE_COPY_MAX, is_cut_off, list_instances,
         node::{NODES, NODES_AND_RECORDS, Node, NodeRecord},
     },
 };
@@ -63,6 +63,10 @@ pub fn of_services<'a>(
         if is_cut_off(healthy, late) {
             problems.push(Problem::new(&service, Detail::ServiceCutOff { healthy, late }));
         }
+    }
+    if instances.len() > WHOLE_COPY_MAX {
+        problems
+            .push(Problem::new("", Detail::CatalogLarge { instances: instances.len(), max: WHOLE_COPY_MAX }));
     }
     let checked = recent.len();
     Findings::new(problems, (checked >= Removal::COUNT_MAX).then_some(Obstacle::Truncated { checked }))

@@ -21,7 +21,7 @@ use tenure_replica::effect::{
 };
 use tenure_replica::ids::{StreamId, Ticket};
 use tenure_replica::input::{
-    ClientTimeout, Consistency, Input, LeaseCursor, LeaseQuery, QueueQuery, Read, WatchInput,
+    ClientTimeout, Consistency, Input, KeyPrefixes, LeaseCursor, LeaseQuery, QueueQuery, Read, WatchInput,
 };
 use tenure_state::HashKv;
 use tenure_state::applied::{DeleteReply, Granted, PutReply, Reply, TxnReply};
@@ -358,6 +358,16 @@ impl Handle {
     ) -> Answered<LeaseChanges> {
         let response = only!(Answer::LeaseChanges(changes) => changes);
         self.read(Read::LeaseChanges { cursor, ids, key_prefix }, Consistency::Serializable, response).await
+    }
+
+    /// Waits until leases with such keys become late, recover, or end while they are late.
+    pub(crate) async fn lateness_changes(
+        &self,
+        after: Option<u64>,
+        key_prefixes: KeyPrefixes,
+    ) -> Answered<LeaseChanges> {
+        let response = only!(Answer::LeaseChanges(changes) => changes);
+        self.read(Read::LatenessChanges { after, key_prefixes }, Consistency::Serializable, response).await
     }
 
     /// The hash of all keys at a revision, as etcd computes it.

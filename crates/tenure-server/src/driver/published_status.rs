@@ -1,7 +1,7 @@
 //! A few values of the replica, such as its lease clock, that any thread can read without sending a request. The main loop updates them
 //! after each *turn*, which is one pass of the loop.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use tenure_replica::Replica;
 use tenure_replica::timeline::Cursor;
@@ -17,6 +17,8 @@ pub(crate) struct PublishedStatus {
     receipt_count: AtomicU64,
     last_ended: AtomicU64,
     last_event: AtomicU64,
+    compacted: AtomicI64,
+    lateness_lost_until_unix_ms: AtomicU64,
     is_starting: AtomicBool,
     lacks_data: AtomicBool,
     do_locks_wait: AtomicBool,
@@ -30,6 +32,9 @@ impl PublishedStatus {
         self.receipt_count.store(replica.state().receipt_count(), Ordering::Relaxed);
         self.last_ended.store(replica.state().last_ended(), Ordering::Relaxed);
         self.last_event.store(replica.state().last_event(), Ordering::Relaxed);
+        self.compacted.store(replica.state().compacted().0, Ordering::Relaxed);
+        self.lateness_lost_until_unix_ms
+            .store(replica.state().lateness_lost_until_unix_ms(), Ordering::Relaxed);
         self.is_starting.store(replica.is_starting(), Ordering::Relaxed);
         self.lacks_data.store(!replica.has_data(), Ordering::Relaxed);
         self.do_locks_wait.store(replica.state().locks_wait_until().is_some(), Ordering::Relaxed);
@@ -53,6 +58,16 @@ impl PublishedStatus {
             ended: self.last_ended.load(Ordering::Relaxed),
             event: self.last_event.load(Ordering::Relaxed),
         }
+    }
+
+    /// The oldest revision that is left.
+    pub(crate) fn compacted(&self) -> i64 {
+        self.compacted.load(Ordering::Relaxed)
+    }
+
+    /// See [`tenure_state::State::lateness_lost_until_unix_ms`].
+    pub(crate) fn lateness_lost_until_unix_ms(&self) -> u64 {
+        self.lateness_lost_until_unix_ms.load(Ordering::Relaxed)
     }
 
     /// See [`Replica::is_starting`].

@@ -133,6 +133,8 @@ impl Fake {
             hosts_answered: Arc::default(),
             auth: auth(),
             snapshots: Arc::new(Semaphore::new(4)),
+            confirmations: Arc::default(),
+            started_at: tokio::time::Instant::now(),
         };
         Fake { ctx, stop, tell, lose_leader }
     }

@@ -150,6 +150,8 @@ impl<I: Io> Parts<'_, I> {
             hosts_answered: Arc::default(),
             auth: Arc::new(auth),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+            confirmations: Arc::default(),
+            started_at: tokio::time::Instant::now(),
         };
         let http = Arc::new(Http {
             handle: handle.clone(),

@@ -33,7 +33,7 @@ async fn connect(served: &Served) -> Channel {
 }
 
 fn request(request: RequestUnion) -> pb::WatchRequest {
-    pb::WatchRequest { request_union: Some(request) }
+    pb::WatchRequest { request_union: Some(request), ..Default::default() }
 }
 
 fn create() -> pb::WatchRequest {

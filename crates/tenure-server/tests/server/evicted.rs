@@ -45,7 +45,8 @@ async fn watch(served: &Served, start_revision: i64) -> Streaming<pb::WatchRespo
         fragment: true,
         ..Default::default()
     };
-    let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let request =
+        pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)), ..Default::default() };
     let mut responses = WatchClient::new(served.connect().await)
         .watch(tokio_stream::once(request))
         .await

@@ -206,8 +206,10 @@ async fn send_everywhere(served: &Served, number: i64) {
         progress_notify: true,
         ..Default::default()
     };
-    let watch =
-        tokio_stream::once(etcd::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+    let watch = tokio_stream::once(etcd::WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+        ..Default::default()
+    });
     let mut keys = WatchClient::new(served.channel()).watch(watch).await.expect("a stream").into_inner();
     let after = pb::WatchRequest { after: number.cast_unsigned(), ..Default::default() };
     let mut changes = leases(served).watch(after).await.expect("a stream").into_inner();

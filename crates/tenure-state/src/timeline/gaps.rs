@@ -50,6 +50,14 @@ impl Gap {
 }
 
 impl State {
+    /// The end of the last gap, by a restore or for lack of room, in the events of late and recovered leases. 0 if there is none.
+    pub fn lateness_lost_until_unix_ms(&self) -> u64 {
+        let head = &self.timeline.head;
+        let dropped = EventKind::ALL.into_iter().zip(head.dropped);
+        let of_lateness = dropped.filter(|(kind, _)| matches!(kind, EventKind::Late | EventKind::Recovered));
+        of_lateness.map(|(_, dropped)| dropped.unix_ms).fold(head.lost_until_unix_ms, u64::max)
+    }
+
     pub fn timeline_gaps(&self) -> Vec<Gap> {
         let head = &self.timeline.head;
         let kinds = EventKind::ALL.map(EventKind::name);

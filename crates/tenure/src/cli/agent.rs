@@ -198,6 +198,9 @@ pub struct Limits {
     /// Maximum number of instances registered with this agent
     #[arg(long, value_name = "N", default_value = "20000")]
     pub max_instances: usize,
+    /// Keep a copy of all services while the cluster has at most this many instances. Above it, follow only the services that callers use
+    #[arg(long, value_name = "N", default_value_t = tenure_agent::services::WHOLE_COPY_MAX)]
+    pub whole_copy_max: usize,
 }
 
 #[derive(Debug, Clone, Copy)]

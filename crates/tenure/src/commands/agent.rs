@@ -111,5 +111,6 @@ fn settings(args: cli::Agent) -> Result<Settings> {
     settings.session_cache_bytes_max = limits.session_cache_bytes;
     settings.connection_count_max = limits.max_connections as usize;
     settings.instance_count_max = limits.max_instances;
+    settings.whole_copy_max = limits.whole_copy_max;
     Ok(settings)
 }

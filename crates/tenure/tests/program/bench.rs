@@ -59,6 +59,19 @@ fn renewals_can_open_a_stream_each() {
 }
 
 #[test]
+fn a_fleet_shows_every_change_and_leaves_nothing_behind() {
+    let cluster = Cluster::start(3, &[]);
+    let line = "fleet --agents=4 --services=6 --instances=20 --own-instances=2 --used-services=3 --rate=10 --duration=1s";
+    let figures = &bench(&cluster, line)[0];
+    for (name, expected) in [("agents", 4.0), ("ops", 10.0), ("missed", 0.0), ("lost", 0.0), ("errors", 0.0)]
+    {
+        assert_eq!(figures[name], expected, "{name} in {figures}");
+    }
+    assert_eq!(leases(&cluster), [""; 0]);
+    assert_eq!(cluster.admin().done(&["kv", "ls", "/", "-o", "name"]), "");
+}
+
+#[test]
 fn clients_renew_through_all_members_and_revoke_their_leases() {
     let cluster = Cluster::start(3, &[]);
     let line = "clients --clients=6 --leases-per-client=2 --ttl=9s --duration=3s --stream-per-renewal";

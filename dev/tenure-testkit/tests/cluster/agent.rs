@@ -17,6 +17,7 @@ mod membership;
 mod missing;
 mod nodes;
 mod operators;
+mod partial_copy;
 mod registrations;
 mod separate_checks;
 mod services;

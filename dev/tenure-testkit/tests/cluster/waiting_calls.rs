@@ -192,13 +192,14 @@ fn a_crash_at_any_moment_of_joining_the_queue_leaves_no_claim() {
             }
             // At the crash, each call is at another point of its way.
             for lease in 2..40 {
-                caller.call(lease);
                 sleep(Duration::from_millis(1)).await;
+                caller.call(lease);
             }
             cluster.kill(doomed);
             let admin = cluster.admin();
             sleep(5 * SECOND).await;
-            assert!((10..39).contains(&queue(&admin).await.len()), "the crash came in the middle");
+            let length = queue(&admin).await.len();
+            assert!((10..39).contains(&length), "the crash must come in the middle: {length}");
             sleep(WITHDRAWN_WITHIN).await;
             assert_eq!(queue(&admin).await, [1]);
         });

@@ -36,7 +36,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "tenure-daemon",
         &["tenure-agent", "tenure-client", "tenure-reports", "tenure-text", "tenure-x509", "tenure-xds"],
     ),
-    ("tenure-bench", &["tenure-client", "tenure-proto", "tenure-text"]),
+    ("tenure-bench", &["tenure-client", "tenure-daemon", "tenure-proto", "tenure-text"]),
     ("tenure-bench-page", &["tenure-bench"]),
     ("tenure-guides", &["tenure-agent", "tenure-client"]),
     ("tenure-sim", &["tenure-replica", "tenure-state"]),

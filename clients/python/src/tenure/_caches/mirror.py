@@ -8,7 +8,8 @@ import math
 from .. import _arguments as arguments
 from .._arguments import Text
 from .._kv import KeyValue, key_value
-from .._net.hedge import PAUSE
+from .._net.cluster import HEARTBEAT_OVERDUE
+from .._net.hedge import PAUSE, jittered
 from .._runtime import clock
 from .._runtime.runner import Shared, first
 from .._watch import Watch, Watches
@@ -20,6 +21,8 @@ from .strict import StrictLease
 FILLING = b"\0filling"
 # A copy up to this size is compared completely when its watch starts.
 _COMPARED_BYTES_MAX = 64 << 10
+# The time between two attempts to read all keys.
+_LOAD_PAUSE_MIN, _LOAD_PAUSE_MAX = 0.5, 4.0
 
 
 class Mirror:
@@ -29,7 +32,7 @@ class Mirror:
         self.prefix = arguments.data("a prefix", prefix)
         self.max_age = arguments.seconds("max_age", max_age)
         self.revision = 0
-        # When the last linearizable read was sent whose revision the copy has reached.
+        # The copy has all changes that were acknowledged before this time.
         self.confirmed_at = -math.inf
         self.is_closed, self.is_strict = False, strict_lease is not None
         self.cluster = watches.cluster
@@ -204,9 +207,10 @@ class Mirror:
                     self._follow(), self._keep_fresh(), *([self._strict_lease.keep()] if self._strict_lease else [])
                 )
             self._watch.stop()
+            pause = _LOAD_PAUSE_MIN
             while True:
-                await asyncio.sleep(began + 5 * PAUSE - clock.now())
-                began = clock.now()
+                await asyncio.sleep(began + jittered(pause) - clock.now())
+                began, pause = clock.now(), min(2 * pause, _LOAD_PAUSE_MAX)
                 with contextlib.suppress(TenureError, MemoryError):
                     await self._load()
                     break
@@ -224,6 +228,7 @@ class Mirror:
             for key in [key for key, kv in changes.items() if not kv]:
                 del self._keys[key]
             self.revision = self._watch.next_revision - 1
+            self.confirmed_at = max(self.confirmed_at, self._watch.confirmed_at)
             if changes:
                 self._changed_at = self.revision
             self._moved.set()
@@ -245,9 +250,12 @@ class Mirror:
         return found.count == len(self._keys) and all(key_value(kv) == self._keys.get(kv.key) for kv in found.kvs)
 
     async def _keep_fresh(self) -> None:
-        """Asks regularly, so that readers need not wait. Ends if all keys must be read again."""
+        """Asks regularly unless heartbeats confirm the copy, so that readers need not wait. Ends if it must be loaded."""
+        pause = min(max(self.max_age / 3, 0.05), 5)
         while True:
-            await asyncio.sleep(min(max(self.max_age / 3, 0.05), 5))
+            await asyncio.sleep(pause)
+            if pause >= HEARTBEAT_OVERDUE and clock.now() < self.confirmed_at + pause:
+                continue
             try:
                 sent_at, newest = await self._ask()
             except Unavailable:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from .. import _arguments as arguments
 from .._arguments import Text
 from .._net.cluster import Cluster
-from .._net.hedge import PAUSE
+from .._net.hedge import PAUSE, jittered
 from .._net.member import Stream
 from .._net.supervisor import RESPONSE_TIMEOUT, Supervisor
 from .._runtime.clock import now
@@ -142,7 +142,11 @@ def _misses_heartbeat(stream: Stream[wire.WatchResponse]) -> bool:
 
 
 class LeaseWatch:
-    def __init__(self, supervisor: Supervisor, ids: Iterable[int] | None, key_prefix: Text) -> None:
+    def __init__(
+        self, supervisor: Supervisor, ids: Iterable[int] | None, key_prefix: Text, *, may_move: bool = False
+    ) -> None:
+        """With `may_move`, the client may move home, because the caller lists the leases after a gap."""
+        self._may_move = may_move
         self._supervisor = supervisor
         self._request = wire.WatchRequest(ids=_ids(ids), key_prefix=arguments.data("key_prefix", key_prefix))
         self._stream: Stream[wire.WatchResponse] | None = None
@@ -153,6 +157,8 @@ class LeaseWatch:
 
     async def open(self) -> LeaseWatch:
         """Waits until the server has begun."""
+        if not self._may_move:
+            self._supervisor.cluster.home.lease_watches.add(self)
         try:
             async with asyncio.timeout(2 * self._supervisor.cluster.timeout):
                 await self._advance()
@@ -171,7 +177,7 @@ class LeaseWatch:
                     await self._advance()
                 except Unavailable:
                     self._has_gap = True
-                    await asyncio.sleep(began + PAUSE - now())
+                    await asyncio.sleep(began + jittered(PAUSE) - now())
 
     async def _advance(self) -> None:
         if self._stream is None and not self._is_stopped:
@@ -204,6 +210,7 @@ class LeaseWatch:
 
     def stop(self) -> None:
         self._is_stopped = True
+        self._supervisor.cluster.home.lease_watches.discard(self)
         self.unread.clear()
         if self._stream:
             self._stream.close(Closed("the watch is closed"))

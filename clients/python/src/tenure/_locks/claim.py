@@ -29,6 +29,8 @@ type Attempt = asyncio.Task[etcd.TxnResponse]
 
 # A waiter reads its queue at least this often, so that it does not depend on its watch.
 REREAD_INTERVAL = 5.0
+# The same while heartbeats show that the watches work.
+REREAD_INTERVAL_WITH_HEARTBEATS = 60.0
 # How long a lock is held before its key is watched. Most are released earlier. The watch starts in the past.
 WATCH_DELAY = 0.01
 
@@ -140,9 +142,10 @@ class Claim(Hold):
             if self.request.stores_permits:
                 # One range for both would need permissions for other names, such as `NAME-2`.
                 key_ranges.append((name, b""))
+            interval = REREAD_INTERVAL_WITH_HEARTBEATS if self._cluster.has_heartbeats() else REREAD_INTERVAL
             async with timeout_at(self.request, end):
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(REREAD_INTERVAL * random.SystemRandom().uniform(0.8, 1)):
+                    async with asyncio.timeout(interval * random.SystemRandom().uniform(0.8, 1)):
                         await self._watches.changed(key_ranges, revision, {*keys, self.key, name})
         watching = self._cluster.runner.spawn(self._watch_key(revision))
         watching.add_done_callback(lambda _: self._log_loss_of_lease())

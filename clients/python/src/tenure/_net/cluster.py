@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Sequence
 
 from google.protobuf.empty_pb2 import Empty
@@ -16,6 +17,7 @@ from ..errors import InvalidArgument, LeaseNotFound, OutcomeUnknown, Refused, Un
 from .endpoint import Endpoint
 from .hedge import PAUSE, HedgedCall, unanswered
 from .hedge_timing import COPY_INTERVAL
+from .home import Home
 from .member import Member
 from .reasons import NotSent
 from .writes import Withdrawn, Write, ask_count, knows_count, unknown
@@ -30,6 +32,8 @@ ANSWER_AGE_MAX = 1.0
 REQUESTS_MAX = 64
 # In a burst, this process itself delays the answers. Asking all members would multiply its work.
 BURST_HEDGE_DELAY = 2.0
+# After this time without a heartbeat, the member is probed. They come every 2 s.
+HEARTBEAT_OVERDUE = 3.0
 
 
 class Cluster:
@@ -39,6 +43,8 @@ class Cluster:
         self.timeout = timeout
         self.current = members[0]
         self.has_answered = False
+        self.home = Home(runner, members, lambda: self.current, self._trust)
+        self._heartbeat_at = -math.inf
         # Locks and leases do not wait behind a burst of reads and writes.
         self.for_keys, self.for_leases = Limiter(REQUESTS_MAX), Limiter(REQUESTS_MAX)
         self._trusted_until = 0.0
@@ -59,7 +65,16 @@ class Cluster:
         )
         if member is not preferred or member is self.current:
             self._trust(member)
+        self.home.move_if_due()
         return winner.result()
+
+    def note_heartbeat(self) -> None:
+        """A member sends them only while it has a quorum."""
+        self._heartbeat_at = now()
+        self.home.move_if_due()
+
+    def has_heartbeats(self) -> bool:
+        return now() < self._heartbeat_at + HEARTBEAT_OVERDUE
 
     def _trust(self, member: Member) -> None:
         if member is not self.current:

@@ -3,6 +3,7 @@ first response wins.
 """
 
 import asyncio
+import random
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 
@@ -102,13 +103,20 @@ class HedgedCall[T]:
 
     async def _retry(self, member: Member) -> T:
         hedge_timing.requests.set(self._sent[member])
+        pause = PAUSE
         while True:
             try:
                 return await self._attempt(member)
             except Unavailable as error:
                 self._failures[member] = str(error)
                 self._has_failed.cancel()
-            await asyncio.sleep(min(PAUSE, self._hedge_delay))
+            await asyncio.sleep(jittered(min(pause, self._hedge_delay)))
+            pause = min(2 * pause, self._hedge_delay)
+
+
+def jittered(pause: float) -> float:
+    """Shortens the pause before a retry by up to a half. Many clients fail together, and must not come back together."""
+    return pause * random.SystemRandom().uniform(0.5, 1)
 
 
 def unanswered(limit: float, details: str) -> Unavailable:

@@ -8,14 +8,14 @@ from google.protobuf.message import Message
 
 from .._runtime.clock import now
 from .._runtime.runner import Shared
-from .cluster import HEDGE_DELAY, Cluster
+from .cluster import HEARTBEAT_OVERDUE, HEDGE_DELAY, Cluster
 from .http2 import Headers
 from .member import Member, Stream
 
-# How often the member of the streams must prove that it works, if there are others.
+# How often the streams are looked at.
 INTERVAL = 0.5
 # After this time, a connection must show a sign of life.
-SILENCE_MAX = 2.0
+SILENCE_MAX = HEARTBEAT_OVERDUE
 # After this time without a message, a stream is checked. Behind a gRPC proxy, it can be dead on a connection that works.
 QUIET_MAX = 5.0
 # How long a stream has for a response that every server sends at once.
@@ -59,11 +59,14 @@ class Supervisor:
         self._supervising.start()
 
     async def _supervise(self) -> None:
+        probe_at = now() + HEARTBEAT_OVERDUE
         while self._ticks:
             await asyncio.sleep(INTERVAL)
             connections = {stream.connection for stream in self._ticks if stream.member is self.cluster.current}
             # On a slow link, the probe would wait behind a large response.
-            if connections and not any(connection.is_receiving for connection in connections):
+            is_due = now() >= probe_at and not self.cluster.has_heartbeats()
+            if is_due and connections and not any(connection.is_receiving for connection in connections):
+                probe_at = now() + HEARTBEAT_OVERDUE
                 self.cluster.start_probe()
             for stream, tick in list(self._ticks.items()):
                 if stream.member is not self.cluster.current and not stream.connection.is_receiving:

@@ -1,18 +1,20 @@
 """One stream of watches. It passes each response to its watch, and closes itself if it goes silent."""
 
 import itertools
+import math
 from collections import deque
 from collections.abc import Callable
 
 from .._runtime.clock import now
 from .._wire import etcd
 from ..errors import Compacted, TenureError, Unavailable
+from .cluster import HEARTBEAT_OVERDUE
 from .http2 import Code, Status
 from .member import Stream
 from .reasons import StaleLogin
 from .supervisor import QUIET_MAX, RESPONSE_TIMEOUT
 
-# How often quiet watches ask how far they have got. Otherwise, they could not resume after a compaction.
+# How often quiet watches without heartbeats ask how far they have got. Otherwise, they could not resume after a compaction.
 PROGRESS_INTERVAL = 1.0
 # A progress request gets no response if a watch starts at a future revision, or from etcd's gRPC proxy.
 # So a ping follows after this time: a watch of an empty range, which every server refuses.
@@ -27,7 +29,14 @@ type _Receiver = Callable[[etcd.WatchResponse | TenureError], None]
 class WatchStream:
     """A stream with the receivers of its watches. Each gets responses, and at last an error."""
 
-    def __init__(self, stream: Stream[etcd.WatchResponse], response_timeout: float, *, has_pinged: bool) -> None:
+    def __init__(
+        self,
+        stream: Stream[etcd.WatchResponse],
+        response_timeout: float,
+        on_heartbeat: Callable[[], None],
+        *,
+        has_pinged: bool,
+    ) -> None:
         self.stream = stream
         self.response_timeout = response_timeout
         self.has_gone_silent = False
@@ -48,6 +57,7 @@ class WatchStream:
         # When the first progress request was sent that needs a ping if no message follows.
         self._suspected_at: float | None = None
         self._reports_progress = False
+        self._on_heartbeat, self._heartbeat_at = on_heartbeat, -math.inf
         self._ping_id = 0
         if has_pinged:
             self._ping_id = next(self._ids)
@@ -75,7 +85,12 @@ class WatchStream:
             if not self._unconfirmed:
                 self._unconfirmed_since = now()
             self._unconfirmed.append(watch_id)
-            self.stream.send(etcd.WatchRequest(create_request=self._unsent.pop(watch_id)))
+            self._send(etcd.WatchRequest(create_request=self._unsent.pop(watch_id)))
+
+    def _send(self, request: etcd.WatchRequest) -> None:
+        """The time asks for heartbeats."""
+        request.client_clock_ms = max(int(now() * 1000), 1)
+        self.stream.send(request)
 
     def remove(self, watch_id: int, error: TenureError) -> None:
         if receiver := self._receivers.pop(watch_id, None):
@@ -109,7 +124,7 @@ class WatchStream:
 
     def _request_progress(self) -> None:
         self._asked_at = now()
-        self.stream.send(etcd.WatchRequest(progress_request=etcd.WatchProgressRequest()))
+        self._send(etcd.WatchRequest(progress_request=etcd.WatchProgressRequest()))
 
     def tick(self) -> None:
         if not self._receivers and not self.stays_open and now() > self._used_at + PROGRESS_INTERVAL:
@@ -122,7 +137,7 @@ class WatchStream:
                 self._ping()
         elif not self._unconfirmed and now() >= self.stream.call.heard_at + QUIET_MAX:
             self._suspect()
-        elif self._want_progress and now() > self._asked_at + PROGRESS_INTERVAL:
+        elif self._want_progress and now() > max(self._asked_at + PROGRESS_INTERVAL, self._heartbeat_at + HEARTBEAT_OVERDUE):
             self._request_progress()
 
     def _receive(self, response: etcd.WatchResponse | TenureError) -> None:
@@ -140,6 +155,9 @@ class WatchStream:
                 self.response_timeout = RESPONSE_TIMEOUT
         elif response.watch_id == -1:
             targets, self._reports_progress = self._progress_targets(), True
+            if response.HasField("heartbeat"):
+                self._heartbeat_at = now()
+                self._on_heartbeat()
         else:
             targets = [self._own_ids[response.watch_id]] if response.watch_id in self._own_ids else []
         for watch_id in targets:

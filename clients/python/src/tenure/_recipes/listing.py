@@ -85,7 +85,7 @@ class Listing(Feed[list[Instance]]):
         return differing.isdisjoint(late ^ self._late)
 
     async def _follow(self) -> None:
-        leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix).open()
+        leases = await LeaseWatch(self.core.watches.supervisor, None, self._prefix, may_move=True).open()
         try:
             header = await self.load()
             key_ranges = [

@@ -267,14 +267,16 @@ class CompactionResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("create_request", "cancel_request", "progress_request")
+    __slots__ = ("create_request", "cancel_request", "progress_request", "client_clock_ms")
     CREATE_REQUEST_FIELD_NUMBER: _ClassVar[int]
     CANCEL_REQUEST_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
     create_request: WatchCreateRequest
     cancel_request: WatchCancelRequest
     progress_request: WatchProgressRequest
-    def __init__(self, create_request: _Optional[_Union[WatchCreateRequest, _Mapping]] = ..., cancel_request: _Optional[_Union[WatchCancelRequest, _Mapping]] = ..., progress_request: _Optional[_Union[WatchProgressRequest, _Mapping]] = ...) -> None: ...
+    client_clock_ms: int
+    def __init__(self, create_request: _Optional[_Union[WatchCreateRequest, _Mapping]] = ..., cancel_request: _Optional[_Union[WatchCancelRequest, _Mapping]] = ..., progress_request: _Optional[_Union[WatchProgressRequest, _Mapping]] = ..., client_clock_ms: _Optional[int] = ...) -> None: ...
 
 class WatchCreateRequest(_message.Message):
     __slots__ = ("key", "range_end", "start_revision", "progress_notify", "filters", "prev_kv", "watch_id", "fragment")
@@ -313,7 +315,7 @@ class WatchProgressRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class WatchResponse(_message.Message):
-    __slots__ = ("header", "watch_id", "created", "canceled", "compact_revision", "cancel_reason", "fragment", "events")
+    __slots__ = ("header", "watch_id", "created", "canceled", "compact_revision", "cancel_reason", "fragment", "events", "heartbeat")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     WATCH_ID_FIELD_NUMBER: _ClassVar[int]
     CREATED_FIELD_NUMBER: _ClassVar[int]
@@ -322,6 +324,7 @@ class WatchResponse(_message.Message):
     CANCEL_REASON_FIELD_NUMBER: _ClassVar[int]
     FRAGMENT_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     header: ResponseHeader
     watch_id: int
     created: bool
@@ -330,7 +333,18 @@ class WatchResponse(_message.Message):
     cancel_reason: str
     fragment: bool
     events: _containers.RepeatedCompositeFieldContainer[Event]
-    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., watch_id: _Optional[int] = ..., created: _Optional[bool] = ..., canceled: _Optional[bool] = ..., compact_revision: _Optional[int] = ..., cancel_reason: _Optional[str] = ..., fragment: _Optional[bool] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping]]] = ...) -> None: ...
+    heartbeat: WatchHeartbeat
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., watch_id: _Optional[int] = ..., created: _Optional[bool] = ..., canceled: _Optional[bool] = ..., compact_revision: _Optional[int] = ..., cancel_reason: _Optional[str] = ..., fragment: _Optional[bool] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping]]] = ..., heartbeat: _Optional[_Union[WatchHeartbeat, _Mapping]] = ...) -> None: ...
+
+class WatchHeartbeat(_message.Message):
+    __slots__ = ("confirmed_at_ms", "compact_revision", "lateness_lost_until_unix_ms")
+    CONFIRMED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    COMPACT_REVISION_FIELD_NUMBER: _ClassVar[int]
+    LATENESS_LOST_UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    confirmed_at_ms: int
+    compact_revision: int
+    lateness_lost_until_unix_ms: int
+    def __init__(self, confirmed_at_ms: _Optional[int] = ..., compact_revision: _Optional[int] = ..., lateness_lost_until_unix_ms: _Optional[int] = ...) -> None: ...
 
 class AuthenticateRequest(_message.Message):
     __slots__ = ("name", "password")
@@ -349,7 +363,7 @@ class AuthenticateResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., token: _Optional[str] = ...) -> None: ...
 
 class UpgradeStatusResponse(_message.Message):
-    __slots__ = ("header", "version", "format", "newest_format", "formats_held", "disk_waiting_ms", "disk_hung", "history_id")
+    __slots__ = ("header", "version", "format", "newest_format", "formats_held", "disk_waiting_ms", "disk_hung", "history_id", "uptime_ms")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FORMAT_FIELD_NUMBER: _ClassVar[int]
@@ -358,6 +372,7 @@ class UpgradeStatusResponse(_message.Message):
     DISK_WAITING_MS_FIELD_NUMBER: _ClassVar[int]
     DISK_HUNG_FIELD_NUMBER: _ClassVar[int]
     HISTORY_ID_FIELD_NUMBER: _ClassVar[int]
+    UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
     header: ResponseHeader
     version: str
     format: int
@@ -366,4 +381,5 @@ class UpgradeStatusResponse(_message.Message):
     disk_waiting_ms: int
     disk_hung: bool
     history_id: str
-    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., version: _Optional[str] = ..., format: _Optional[int] = ..., newest_format: _Optional[int] = ..., formats_held: _Optional[bool] = ..., disk_waiting_ms: _Optional[int] = ..., disk_hung: _Optional[bool] = ..., history_id: _Optional[str] = ...) -> None: ...
+    uptime_ms: int
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., version: _Optional[str] = ..., format: _Optional[int] = ..., newest_format: _Optional[int] = ..., formats_held: _Optional[bool] = ..., disk_waiting_ms: _Optional[int] = ..., disk_hung: _Optional[bool] = ..., history_id: _Optional[str] = ..., uptime_ms: _Optional[int] = ...) -> None: ...

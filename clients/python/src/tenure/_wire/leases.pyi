@@ -424,16 +424,18 @@ class Queue(_message.Message):
     def __init__(self, resource: _Optional[bytes] = ..., claim_count: _Optional[int] = ..., key_count: _Optional[int] = ..., token: _Optional[int] = ..., lease: _Optional[int] = ..., holder: _Optional[str] = ...) -> None: ...
 
 class WatchRequest(_message.Message):
-    __slots__ = ("ids", "key_prefix", "after", "first_keys")
+    __slots__ = ("ids", "key_prefix", "after", "first_keys", "late_key_prefixes")
     IDS_FIELD_NUMBER: _ClassVar[int]
     KEY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     FIRST_KEYS_FIELD_NUMBER: _ClassVar[int]
+    LATE_KEY_PREFIXES_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     key_prefix: bytes
     after: int
     first_keys: bool
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., key_prefix: _Optional[bytes] = ..., after: _Optional[int] = ..., first_keys: _Optional[bool] = ...) -> None: ...
+    late_key_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., key_prefix: _Optional[bytes] = ..., after: _Optional[int] = ..., first_keys: _Optional[bool] = ..., late_key_prefixes: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
     __slots__ = ("header", "leases", "position", "history_lost")

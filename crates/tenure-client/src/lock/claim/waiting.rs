@@ -14,16 +14,19 @@ use tenure_proto::{
 };
 use tokio::{sync::Notify, time};
 
-use super::{Claim, Failure, PAUSE, changed, revision};
+use super::{Claim, Failure, changed, revision};
 use crate::{
     clock::Moment,
     error::ClientError,
     kv::{Get, KeyRange, Txn, records},
     lock::queue::{Mode, below, by_age, is_in_queue, is_of_rw_mutex, key_of_chosen, number, permits},
+    retry_pause::RetryPause,
 };
 
-/// How often a waiter reads its queue without an event. One that missed its turn would block the lock for all others.
+/// How often a waiter reads its queue if no heartbeats confirm its watches. One that missed its turn would block the lock for all others.
 const READ_PAUSE_MS: Range<u64> = 4000..5000;
+
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(100), Duration::from_secs(1));
 
 /// What a waiter waits for: a change to one of these keys, or to its own, after this revision.
 struct Blocker {
@@ -41,6 +44,7 @@ impl Claim {
         let mut read = self.entry_read.take();
         let delays_until = Moment::now().plus(Duration::from_millis(WAIT_MS_MAX.into()));
         let mut delayed_for = HashSet::new();
+        let mut pause = RETRY_PAUSE;
         loop {
             match self.blocker(read.take()).await {
                 Ok(None) => return Ok(()),
@@ -57,11 +61,11 @@ impl Claim {
                     }
                     match self.changed(blocker).await {
                         Err(error) if !error.is_transient() => return Err(error.into()),
-                        Err(_) => time::sleep(PAUSE).await,
-                        Ok(()) => {}
+                        Err(_) => pause.wait().await,
+                        Ok(()) => pause.reset(),
                     }
                 }
-                Err(Failure::Client(error)) if error.is_transient() => time::sleep(PAUSE).await,
+                Err(Failure::Client(error)) if error.is_transient() => pause.wait().await,
                 Err(failure) => return Err(failure),
             }
         }
@@ -176,6 +180,9 @@ impl Claim {
     async fn read_until_other(&self, keys: &HashSet<Bytes>) {
         loop {
             time::sleep(Duration::from_millis(rand::random_range(READ_PAUSE_MS))).await;
+            if self.session.client().heartbeat().is_some() {
+                continue;
+            }
             match self.blocker(None).await {
                 Ok(Some(blocker)) if blocker.keys == *keys && !blocker.is_passed_over => {}
                 Err(Failure::Client(error)) if error.is_transient() => {}

@@ -13,7 +13,7 @@ use std::{
 };
 
 use tenure_agent::services::{Change, Instance, State};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use self::{missing::Missing, pins::Pin, preview::Preview, unconfirmed::Recovery};
 pub(crate) use self::{
@@ -60,6 +60,8 @@ pub(crate) struct Listing {
     instances: Vec<Arc<CheckedInstance>>,
     index: watch::Sender<u64>,
     subscription_count: usize,
+    /// When a caller last needed it.
+    used_at: Option<Instant>,
     /// The responses to the most common queries. Each change removes them.
     pub(crate) responses: [Option<CachedResponse>; 2],
 }
@@ -122,6 +124,32 @@ impl List {
             Some(name) => self.services.get(&name.to_ascii_lowercase()).map(of_listing).unwrap_or_default(),
             None => self.services.values().flat_map(of_listing).collect(),
         }
+    }
+
+    pub(super) fn instance_count(&self) -> usize {
+        self.services.values().map(|listing| listing.instances.len()).sum()
+    }
+
+    pub(super) fn note_use(&mut self, service: &str) {
+        if let Some(listing) = self.service(service) {
+            listing.used_at = Some(Instant::now());
+        }
+    }
+
+    /// Each service in lower case, and when a caller last needed it.
+    pub(super) fn last_uses(&self) -> Vec<(String, Option<Instant>)> {
+        let last_use =
+            |listing: &Listing| (listing.subscription_count > 0).then(Instant::now).or(listing.used_at);
+        self.services.iter().map(|(key, listing)| (key.clone(), last_use(listing))).collect()
+    }
+
+    pub(super) fn has_subscribers(&self, service: &str) -> bool {
+        self.services.get(&service.to_ascii_lowercase()).is_some_and(|listing| listing.subscription_count > 0)
+    }
+
+    /// Reports each change. Unlike a subscription, it does not make the agent follow all services.
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.everything.subscribe()
     }
 
     /// See [`Indexes::is_plausible`].
@@ -292,7 +320,9 @@ impl List {
         let is_gone = |one: &&Instance| {
             service.is_none_or(|name| one.service == name) && !kept.contains(&(&one.service, &one.id))
         };
-        let gone = Vec::from_iter(self.instances().chain(self.hidden_instances()).filter(is_gone).cloned());
+        let listed = self.shared(service);
+        let listed = listed.iter().map(|one| &one.instance);
+        let gone = Vec::from_iter(listed.chain(self.hidden_instances()).filter(is_gone).cloned());
         all.extend(gone.into_iter().rev().map(Change::removal));
         self.update(all, explanation, local);
         self.trim_preview(service, &[]);
@@ -303,6 +333,7 @@ impl List {
             instances: Vec::new(),
             index: watch::Sender::new(self.missing_index),
             subscription_count: 0,
+            used_at: None,
             responses: Default::default(),
         })
     }

@@ -4,7 +4,7 @@
 use std::{mem, time::Duration};
 
 use tenure_agent::services::KeyChanges;
-use tenure_client::{Client, ClientError, Filter, Get, Notice, Reason, Watch};
+use tenure_client::{Client, ClientError, Filter, Get, Heartbeat, Notice, Reason, Watch};
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -118,23 +118,24 @@ impl Reader {
         let mut state = self.state.subscribe();
         // All sources have the same floor.
         let polls = state.borrow().source == Source::Instances;
+        let mut pause = RETRY_PAUSE;
         let mut poll = Box::pin(self.until_compacted());
         loop {
             let result = tokio::select! {
-                () = async { _ = state.wait_for(|state| !state.is_complete()).await } => self.replay().await,
+                () = async { _ = state.wait_for(|state| !state.is_complete()).await } => Box::pin(self.replay()).await,
                 error = &mut poll, if polls => {
                     poll.set(self.until_compacted());
                     Err(error)
                 }
             };
             match result {
-                Ok(()) => {}
+                Ok(()) => pause.reset(),
                 Err(ClientError::Compacted { compact_revision }) => {
                     self.state.send_modify(|state| state.raise_floor(compact_revision));
                 }
                 Err(error) => {
                     tracing::debug!(%error, prefix = self.prefix, "cannot read the history of deletions");
-                    sleep(RETRY_PAUSE).await;
+                    pause.wait().await;
                 }
             }
         }
@@ -190,7 +191,13 @@ impl Reader {
             loop {
                 sleep(POLL_EVERY).await;
                 let floor = state.borrow().floor;
-                if let Ok(Err(error)) = timeout(POLL_EVERY, check_kept(&client, &key, floor)).await {
+                if let Some(Heartbeat { compact_revision, .. }) = client.recent_heartbeat() {
+                    if compact_revision > floor {
+                        return ClientError::Compacted { compact_revision };
+                    }
+                } else if let Ok(Err(error)) =
+                    Box::pin(timeout(POLL_EVERY, check_kept(&client, &key, floor))).await
+                {
                     return error;
                 }
             }

@@ -14,7 +14,7 @@ use tenure_client::{
 use tokio::{
     sync::{Notify, watch},
     task::JoinSet,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{POLL_EVERY, RETRY_PAUSE, service_of};
@@ -57,11 +57,12 @@ struct Event {
 }
 
 impl Lateness {
-    pub(super) fn start(client: &Client, prefix: &str) -> Lateness {
+    /// `news` changes whenever the timeline may have new events for this prefix.
+    pub(super) fn start(client: &Client, prefix: &str, news: watch::Receiver<()>) -> Lateness {
         let state = watch::Sender::default();
         let must_read = Arc::default();
         let mut task = JoinSet::new();
-        task.spawn(follow(client.clone(), prefix.to_owned(), state.clone(), Arc::clone(&must_read)));
+        task.spawn(follow(client.clone(), prefix.to_owned(), state.clone(), Arc::clone(&must_read), news));
         Lateness { state, must_read, _task: task }
     }
 
@@ -127,23 +128,35 @@ impl State {
     }
 }
 
-async fn follow(client: Client, prefix: String, state: watch::Sender<State>, must_read: Arc<Notify>) {
+async fn follow(
+    client: Client,
+    prefix: String,
+    state: watch::Sender<State>,
+    must_read: Arc<Notify>,
+    mut news: watch::Receiver<()>,
+) {
     let mut after = String::new();
     let mut poll_at = Instant::now();
+    let mut pause = RETRY_PAUSE;
     loop {
         let is_poll = poll_at <= Instant::now();
-        match read(&client, &prefix, &mut after, is_poll, &state).await {
+        match Box::pin(read(&client, &prefix, &mut after, is_poll, &state)).await {
             Err(error) if error.is_transient() => {
                 tracing::debug!(%error, "cannot read the timeline of late leases");
-                sleep(RETRY_PAUSE).await;
+                pause.wait().await;
+                continue;
             }
-            result => {
-                state.send_modify(|state| state.has_timeline = Some(result.is_ok()));
-                if is_poll {
-                    poll_at = Instant::now() + POLL_EVERY;
-                }
-                let _ = timeout_at(poll_at, must_read.notified()).await;
-            }
+            result => state.send_modify(|state| state.has_timeline = Some(result.is_ok())),
+        }
+        pause.reset();
+        if is_poll {
+            poll_at = Instant::now() + POLL_EVERY;
+        }
+        while timeout_at(poll_at, must_read.notified()).await.is_err() {
+            let has_news = news.borrow_and_update().has_changed();
+            let Some(heartbeat) = client.recent_heartbeat().filter(|_| !has_news) else { break };
+            state.send_modify(|state| state.floor = heartbeat.lateness_lost_until_unix_ms);
+            poll_at = Instant::now() + POLL_EVERY;
         }
     }
 }

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     context::Context,
     copies::catalog::{Coverage, List, OUTDATED_AFTER},
+    problem::Result,
     tasks::own_instances,
 };
 
@@ -69,7 +70,7 @@ async fn catalog(
     was_cut_off: bool,
 ) {
     let services = Vec::from_iter(coverage.keys().map(Option::as_deref).chain([None]));
-    let reads = Vec::from_iter(services.into_iter().map(|service| agent.catalog.confirmed_at(service)));
+    let reads = Vec::from_iter(services.into_iter().map(|service| read(agent, service)));
     let is_needed = tokio::select! {
         results = join_all(reads) => results.into_iter().any(|one| one.is_err_and(|why| why.is_unavailable())),
         () = until_overdue(agent) => true,
@@ -99,9 +100,17 @@ pub(super) async fn follow_again(agent: Arc<Context>, discarded: Manifest) {
         }
     }
     for (service, _) in &discarded.services {
-        while agent.catalog.confirmed_at(service.as_deref()).await.is_err_and(|why| why.is_unavailable()) {
+        while read(&agent, service.as_deref()).await.is_err_and(|why| why.is_unavailable()) {
             sleep(RETRY_PAUSE).await;
         }
+    }
+}
+
+/// A saved copy of all services is no reason to read them all if there are too many.
+async fn read(agent: &Context, service: Option<&str>) -> Result<()> {
+    match service {
+        Some(_) => agent.catalog.confirmed_at(service).await.map(drop),
+        None => agent.catalog.first_read().await,
     }
 }
 

@@ -168,8 +168,8 @@ impl Writer {
         let Some(manifest) = &self.manifest else { return self.cluster.is_some() };
         let coverage = self.coverage();
         let sets = self.sets();
-        let has_removals =
-            !is_covered(manifest, &coverage) || manifest.sets.keys().any(|name| !sets.contains_key(name));
+        let has_removals = !self.is_covered(manifest, &coverage)
+            || manifest.sets.keys().any(|name| !sets.contains_key(name));
         let has_changes = self.has_new_catalog(&coverage) && !self.catalog_budget.is_spent()
             || sets.iter().any(|(name, set)| self.is_new(name, set)) && !self.sets_budget.is_spent();
         has_removals || has_changes && self.is_identified || self.refresh_at <= Instant::now()
@@ -208,7 +208,7 @@ impl Writer {
         let sets = self.sets();
         manifest.sets.retain(|name, _| sets.contains_key(name));
         self.written.sets.retain(|name, _| manifest.sets.contains_key(name));
-        if !is_covered(&manifest, &self.coverage()) {
+        if !self.is_covered(&manifest, &self.coverage()) {
             manifest.services.clear();
             manifest.indexes = None;
         }
@@ -277,7 +277,7 @@ impl Writer {
                 return Ok(());
             }
             let version = self.catalog_version(&coverage);
-            let mut instances = self.agent.catalog.list().shared(None);
+            let mut instances = self.agent.catalog.instances_to_save();
             // They have their own file, because earlier versions would take them for confirmed.
             instances.retain(|one| !one.is_unconfirmed);
             let absences = self.agent.catalog.list().absences_to_save();
@@ -313,7 +313,7 @@ impl Writer {
     }
 
     fn coverage(&self) -> Coverage {
-        let mut coverage = self.agent.catalog.coverage();
+        let mut coverage = self.agent.catalog.coverage_to_save();
         coverage.retain(|_, confirmed_at| Some(*confirmed_at) > self.replaced_at);
         coverage
     }
@@ -336,10 +336,11 @@ impl Writer {
     fn is_new(&self, name: &str, set: &Snapshot) -> bool {
         self.written.sets.get(name) != Some(&set.version())
     }
-}
 
-/// Whether the agent still serves all saved services. If not, its user has lost a permission.
-fn is_covered(manifest: &Manifest, coverage: &Coverage) -> bool {
-    coverage.contains_key(&None)
-        || manifest.services.iter().all(|(service, _)| coverage.contains_key(service))
+    /// Whether the agent may still serve all saved services. If not, its user has lost a permission.
+    fn is_covered(&self, manifest: &Manifest, coverage: &Coverage) -> bool {
+        self.agent.catalog.is_partial()
+            || coverage.contains_key(&None)
+            || manifest.services.iter().all(|(service, _)| coverage.contains_key(service))
+    }
 }

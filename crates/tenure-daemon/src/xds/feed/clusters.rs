@@ -60,6 +60,7 @@ impl Clusters {
         if self.audience.is_empty() {
             return;
         }
+        catalog.ask_for_all();
         let Some(dates) = Dates::of(catalog, None) else {
             if catalog.is_limited() && !mem::replace(&mut self.has_warned, true) {
                 tracing::warn!(

@@ -56,7 +56,7 @@ impl Service {
         self.subscription.get_or_insert_with(|| catalog.subscribe(Scope::service(&self.name)));
         if catalog.has_read(Some(&self.name)) {
             self.reader = None;
-        } else if self.reader.is_none() && catalog.is_limited() {
+        } else if self.reader.is_none() && catalog.follows_singles() {
             self.reader = Some(JoinSet::from_iter([read(Arc::clone(catalog), Arc::clone(&self.name))]));
         }
         let Some(dates) = Dates::of(catalog, Some(&self.name)) else { return false };
@@ -95,15 +95,16 @@ impl Service {
     }
 }
 
-/// Makes the catalog follow one service, for a user who may not list all.
+/// Makes the catalog follow one service, if it does not follow all.
 async fn read(catalog: Arc<Catalog>, name: Arc<str>) {
     let mut has_warned = false;
+    let mut pause = RETRY_PAUSE;
     loop {
-        let refusal = catalog.confirmed_at(Some(&name)).await.err().filter(|why| !why.is_unavailable());
+        let refusal = catalog.age(Some(&name)).await.err().filter(|why| !why.is_unavailable());
         if let Some(error) = refusal.as_ref().filter(|_| !has_warned) {
             tracing::warn!(%error, service = ?name, "cannot read a service that an xDS client asks for; retrying");
             has_warned = true;
         }
-        sleep(if refusal.is_some() { RETRY_PAUSE_FORBIDDEN } else { RETRY_PAUSE }).await;
+        sleep(if refusal.is_some() { RETRY_PAUSE_FORBIDDEN } else { pause.take() }).await;
     }
 }

@@ -33,6 +33,11 @@ impl LateLeases {
         !is_early_enough && self.put(id, at) == Some(NEVER)
     }
 
+    /// Whether the lease was reported as late, or was late when it was found.
+    pub(super) fn is_late(&self, id: LeaseId) -> bool {
+        self.known.get(&id) == Some(&NEVER)
+    }
+
     pub(super) fn ended(&mut self, id: LeaseId) {
         if let Some(at) = self.known.remove(&id) {
             self.due.remove(&(at, id));

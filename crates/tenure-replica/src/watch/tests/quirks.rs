@@ -264,6 +264,20 @@ fn streams_that_come_together_are_not_noted_together() {
 }
 
 #[test]
+fn a_watch_from_the_next_revision_gets_heartbeats_but_a_later_one_does_not() {
+    let mut world = world();
+    world.put("a");
+    world.create(1, WatchCreate { start: 3, ..one("a") });
+    world.ask(1, WatchInput::Progress);
+    check(&mut world, &["0 created at 2"]);
+    world.ask(1, WatchInput::Heartbeat);
+    check(&mut world, &["-1 noted 2"]);
+    world.create(1, WatchCreate { start: 4, ..one("a") });
+    world.ask(1, WatchInput::Heartbeat);
+    check(&mut world, &["1 created at 2"]);
+}
+
+#[test]
 fn a_stream_is_told_how_far_it_is_when_all_its_watches_are_there() {
     let mut world = world();
     world.ask(1, WatchInput::Progress);

@@ -395,7 +395,8 @@ async fn requests_may_be_compressed_and_are_limited_by_what_they_hold() {
     let channel = fake.serve().await;
     let mut watch = WatchClient::new(channel).send_compressed(CompressionEncoding::Gzip);
     let progress = pb::watch_request::RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
-    let requests = tokio_stream::once(pb::WatchRequest { request_union: Some(progress) });
+    let requests =
+        tokio_stream::once(pb::WatchRequest { request_union: Some(progress), ..Default::default() });
     let _open = watch.watch(requests.chain(tokio_stream::pending())).await.expect("a stream");
     let told = tokio::task::spawn_blocking(move || told.recv_timeout(Duration::from_secs(60)));
     assert_eq!(told.await.expect("no panic").as_deref(), Ok("Progress"));

@@ -9,6 +9,7 @@
 
 mod body;
 mod counted;
+mod heartbeats;
 mod response;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use tenure_state::ids::Revision;
 use tenure_state::key::KeyRange;
 use tenure_state::refusal::Refusal;
 use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::Instant;
 use tokio_stream::Stream;
 use tonic::body::Body;
 use tonic::codec::{Codec as _, CompressionEncoding};
@@ -39,6 +41,7 @@ use tonic::{Status, Streaming};
 
 use self::body::WatchBody;
 use self::counted::Counted;
+use self::heartbeats::{ClientClock, Heartbeats};
 use self::response::{Events, Response};
 use crate::calls::caller::Caller;
 use crate::client_memory::Charge;
@@ -53,6 +56,9 @@ const CREDIT_STEP_BYTES: usize = 256 * 1024;
 const REQUESTS_PER_POLL: usize = 128;
 /// If there is no request, this many queued responses are sent before the next check for a request, or for the stop of the server.
 const UNCHECKED_MAX: usize = 32;
+
+/// The watch ID in a response about the progress of the whole stream.
+const ALL_WATCHES: i64 = -1;
 
 /// The service for the router.
 #[derive(Clone)]
@@ -125,6 +131,8 @@ pub(crate) struct Watching<R> {
     outputs: UnboundedReceiver<WatchOutput>,
     stopped: Pin<Box<dyn Future<Output = ()> + Send + Sync>>,
     counted: Counted,
+    /// `None` until the client asks for them.
+    heartbeats: Option<Heartbeats>,
     /// The responses come in this order.
     asked: VecDeque<Asked>,
     /// The error for a watch that has got no memory. It follows the responses to `asked`, and no request is read until then.
@@ -153,6 +161,7 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             outputs,
             stopped: ctx.stopped(),
             counted: Counted::new(caller),
+            heartbeats: None,
             asked: VecDeque::new(),
             refused: None,
             fragmented: BTreeSet::new(),
@@ -194,6 +203,13 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
 
     fn request(&mut self, request: pb::WatchRequest) {
         use pb::watch_request::RequestUnion;
+        if request.client_clock_ms > 0 {
+            let clock = ClientClock { ms: request.client_clock_ms, read_at: Instant::now() };
+            match &mut self.heartbeats {
+                Some(heartbeats) => heartbeats.set_clock(clock),
+                None => self.heartbeats = Some(Heartbeats::start(&self.ctx, self.counted.caller(), clock)),
+            }
+        }
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 let may_fragment = create.fragment;
@@ -260,7 +276,11 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
                     message.compact_revision = compacted.0;
                 })
             }
-            WatchOutput::Progress { id, revision } => self.message(id, revision, |_| ()),
+            WatchOutput::Progress { id, revision } => {
+                let heartbeats = self.heartbeats.as_mut().filter(|_| id == ALL_WATCHES);
+                let heartbeat = heartbeats.and_then(|heartbeats| heartbeats.take(&self.ctx, revision));
+                self.message(id, revision, |message| message.heartbeat = heartbeat)
+            }
             WatchOutput::Events { id, revision, batch, prev, bytes } => {
                 self.sending = Some((id, bytes));
                 let events = Some(Events::prepare(batch, prev, bytes, &self.ctx.response_memory.encoded));
@@ -353,6 +373,9 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
             let request = if checks { self.poll_request(cx)? } else { Poll::Pending };
             if let Some(status) = self.refused.take_if(|_| self.asked.is_empty()) {
                 return Poll::Ready(self.refuse(status));
+            }
+            if checks && self.heartbeats.as_mut().is_some_and(|heartbeats| heartbeats.poll_due(cx)) {
+                self.asks.send(WatchInput::Heartbeat);
             }
             if checks && request.is_pending() {
                 self.unchecked_left = self.outputs.len().min(UNCHECKED_MAX);

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tenure_proto::leases as pb;
 use tenure_proto::limits::{TEXT_BYTES_MAX, TTL_MS_MIN};
-use tenure_replica::input::{LeaseCursor, LeaseQuery, LeaseState, NamePart, PageEnd, QueuePlace, QueueQuery};
+use tenure_replica::input::{
+    KeyPrefixes, LeaseCursor, LeaseQuery, LeaseState, NamePart, PageEnd, QueuePlace, QueueQuery,
+};
 use tenure_state::caches::{self, PREFIX_BYTES_MAX, is_valid_prefix};
 use tenure_state::command::{Break, Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
@@ -380,11 +382,21 @@ pub(super) struct Watched {
     pub(super) cursor: LeaseCursor,
     pub(super) ids: Arc<BTreeSet<LeaseId>>,
     pub(super) key_prefix: Option<Bytes>,
+    /// If it is set, only the lateness of leases with such keys counts.
+    pub(super) late_key_prefixes: Option<KeyPrefixes>,
 }
 
 pub(super) fn watch(request: pb::WatchRequest) -> Result<Watched, Status> {
-    let pb::WatchRequest { ids, key_prefix, after, first_keys } = request;
+    let pb::WatchRequest { ids, key_prefix, after, first_keys, late_key_prefixes } = request;
+    check_count(late_key_prefixes.len(), "prefixes", BATCH_MAX)?;
+    let wants_lateness = !late_key_prefixes.is_empty();
+    if wants_lateness && (!ids.is_empty() || after > 0) {
+        return Err(Status::invalid_argument(
+            "tenure: late_key_prefixes cannot be combined with ids or after",
+        ));
+    }
     Ok(Watched {
+        late_key_prefixes: wants_lateness.then(|| KeyPrefixes::new(late_key_prefixes)),
         cursor: LeaseCursor { change: None, ended: after },
         ids: Arc::new(lease_ids(ids)?.into_iter().collect()),
         key_prefix: Some(key_prefix).filter(|prefix| first_keys || !prefix.is_empty()),

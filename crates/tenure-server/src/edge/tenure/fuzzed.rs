@@ -55,9 +55,13 @@ pub fn ask_about_leases(call: u8, message: Bytes) -> Option<Asked> {
             Asked::Read(Read::LeaseTable(Box::new(query)), Consistency::Linearizable)
         }
         4 => {
-            let from_proto::Watched { cursor, ids, key_prefix } =
+            let from_proto::Watched { cursor, ids, key_prefix, late_key_prefixes } =
                 from_proto::watch(pb::WatchRequest::decode(message).ok()?).ok()?;
-            Asked::Read(Read::LeaseChanges { cursor, ids, key_prefix }, Consistency::Serializable)
+            let read = match late_key_prefixes {
+                Some(key_prefixes) => Read::LatenessChanges { after: None, key_prefixes },
+                None => Read::LeaseChanges { cursor, ids, key_prefix },
+            };
+            Asked::Read(read, Consistency::Serializable)
         }
         5 => Asked::Write(Write::Break(
             from_proto::break_claim(pb::BreakRequest::decode(message).ok()?, message_bytes).ok()?,

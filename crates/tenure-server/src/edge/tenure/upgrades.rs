@@ -50,6 +50,7 @@ impl upgrades_server::Upgrades for Upgrades {
             disk_waiting_ms: status.disk_waiting.0 / 1_000_000,
             disk_hung: status.is_disk_hung,
             history_id: status.history_id.map(|id| id.to_string()).unwrap_or_default(),
+            uptime_ms: self.ctx.started_at.elapsed().as_millis() as u64,
         }))
     }
 

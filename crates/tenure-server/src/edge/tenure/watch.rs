@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use tenure_proto::leases as pb;
 use tenure_replica::effect::{LeaseChanges, LeasePage};
-use tenure_replica::input::{LeaseCursor, LeaseQuery};
+use tenure_replica::input::{KeyPrefixes, LeaseCursor, LeaseQuery};
 use tenure_state::applied::EndedLease;
 use tenure_state::ids::LeaseId;
 use tokio::time::timeout;
@@ -30,6 +30,7 @@ struct Watch {
     ctx: Context,
     ids: Arc<BTreeSet<LeaseId>>,
     key_prefix: Option<Bytes>,
+    late_key_prefixes: Option<KeyPrefixes>,
     /// What the client has seen.
     cursor: LeaseCursor,
     /// The parts of the last changes that are not sent yet.
@@ -72,8 +73,8 @@ fn responses(
     ctx: Context,
     request: pb::WatchRequest,
 ) -> Result<impl Stream<Item = Result<pb::WatchResponse, Status>>, Status> {
-    let from_proto::Watched { cursor, ids, key_prefix } = from_proto::watch(request)?;
-    let watch = Watch { ctx, ids, key_prefix, cursor, ready: VecDeque::new() };
+    let from_proto::Watched { cursor, ids, key_prefix, late_key_prefixes } = from_proto::watch(request)?;
+    let watch = Watch { ctx, ids, key_prefix, late_key_prefixes, cursor, ready: VecDeque::new() };
     Ok(stream::try_unfold(watch, async |mut watch| Ok(Some((watch.next().await?, watch)))))
 }
 
@@ -89,11 +90,13 @@ impl Watch {
                 // The position may come from a member that has applied more than this one.
                 self.ctx.barrier().await?;
             }
-            let answered = self
-                .ctx
-                .handle
-                .lease_changes(self.cursor, Arc::clone(&self.ids), self.key_prefix.clone())
-                .await;
+            let handle = &self.ctx.handle;
+            let answered = match self.late_key_prefixes.clone() {
+                Some(key_prefixes) => handle.lateness_changes(self.cursor.change, key_prefixes).await,
+                None => {
+                    handle.lease_changes(self.cursor, Arc::clone(&self.ids), self.key_prefix.clone()).await
+                }
+            };
             let (header, changes) = answered.map_err(errors::failure)?;
             let LeaseChanges { cursor, clock, live, passed, mut ended, hidden, is_lost } = changes;
             self.cursor = cursor;

@@ -402,7 +402,10 @@ async fn a_watch_ends_with_the_permission_and_its_stream_goes_on() {
     let (ask, asked) = mpsc::unbounded_channel();
     let create = |key: &str| {
         let create = pb::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() };
-        pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) }
+        pb::WatchRequest {
+            request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+            ..Default::default()
+        }
     };
     let answers = bob.watch().watch(UnboundedReceiverStream::new(asked)).await;
     let mut answers = answers.expect("a stream").into_inner();
@@ -433,7 +436,7 @@ async fn the_streams_of_clients_without_a_login_end_when_authentication_is_enabl
     let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
     let create = pb::watch_request::RequestUnion::CreateRequest(create);
     let (ask, asked) = mpsc::unbounded_channel();
-    ask.send(pb::WatchRequest { request_union: Some(create) }).expect("an open stream");
+    ask.send(pb::WatchRequest { request_union: Some(create), ..Default::default() }).expect("an open stream");
     let answers = WatchClient::new(served.channel()).watch(UnboundedReceiverStream::new(asked)).await;
     let mut answers = answers.expect("a stream").into_inner();
     assert!(within(answers.message()).await.expect("no error").expect("an answer").created);

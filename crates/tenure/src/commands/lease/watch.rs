@@ -40,6 +40,7 @@ pub async fn watch(client: &Client, args: cli::LeaseWatch, out: &mut Out) -> Res
         after,
         // A script would take the second message about a lease for a change of its state.
         first_keys: out.is_terminal() && out.format() == Format::Table && count.is_none(),
+        late_key_prefixes: Vec::new(),
     };
     let mut watcher = client.watch_leases(request).await?;
     let mut outages = Outages::new(watcher.outage(), RECONNECTED);

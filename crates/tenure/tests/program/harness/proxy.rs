@@ -38,6 +38,7 @@ struct State {
     /// When the chunks so far have passed a slow proxy.
     busy_until: Option<Instant>,
     passed_bytes: u64,
+    answered_bytes: u64,
     /// Both sockets of each connection.
     sockets: Vec<Weak<TcpStream>>,
 }
@@ -95,6 +96,11 @@ impl Proxy {
     pub fn passed_bytes(&self) -> u64 {
         self.shared.state().passed_bytes
     }
+
+    /// Number of bytes that were sent to clients.
+    pub fn answered_bytes(&self) -> u64 {
+        self.shared.state().answered_bytes
+    }
 }
 
 impl Endpoints for Proxy {
@@ -150,8 +156,9 @@ impl Shared {
                 if (&*to).write_all(&chunk).is_err() {
                     break;
                 }
-                if direction == Direction::ToServer {
-                    shared.state().passed_bytes += chunk.len() as u64;
+                match direction {
+                    Direction::ToServer => shared.state().passed_bytes += chunk.len() as u64,
+                    Direction::ToClient => shared.state().answered_bytes += chunk.len() as u64,
                 }
             }
             let _ = to.shutdown(Shutdown::Write);

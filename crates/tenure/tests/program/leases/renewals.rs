@@ -50,8 +50,8 @@ fn a_watch_without_events_resumes_after_a_compaction() {
     }
     server.done(&["compact", "5"]);
     for _ in 0..3 {
-        let before = proxy.passed_bytes();
-        wait_for("the watch asks for its progress", || proxy.passed_bytes() > before);
+        let before = proxy.answered_bytes();
+        wait_for("the watch gets a heartbeat", || proxy.answered_bytes() > before);
     }
     proxy.cut();
     watch.stderr.wait_for("reconnected");

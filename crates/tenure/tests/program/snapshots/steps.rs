@@ -62,8 +62,10 @@ impl Member {
             start_revision: start,
             ..Default::default()
         };
-        let request =
-            pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) };
+        let request = pb::WatchRequest {
+            request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+            ..Default::default()
+        };
         ask.send(request).await.expect("there is room");
         let mut watch = pb::watch_client::WatchClient::new(self.channel());
         let asked = tokio_stream::wrappers::ReceiverStream::new(asked);

@@ -23,6 +23,10 @@ impl Counted {
         Counted { caller, charges: BTreeMap::new() }
     }
 
+    pub(super) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
     /// The memory for a new watch.
     pub(super) fn charge(&self, range: &KeyRange) -> Result<Charge, Status> {
         // Clients ping a stream with an empty range, which never becomes a watch.

@@ -1,6 +1,6 @@
 //! Watch responses with their events, and their fragments if they are too large.
 //!
-//! `events` is the last field of etcd's `WatchResponse`, so encoded events can be appended to the other fields. Usually a batch is encoded
+//! The order of fields does not matter in protobuf, so encoded events can be appended to the other fields. Usually a batch is encoded
 //! once for all its watches. If there is no memory for that, or a value is evicted, each watch encodes it in pieces.
 
 use std::ops::Range;

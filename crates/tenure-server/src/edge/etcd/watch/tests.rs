@@ -73,6 +73,8 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
         hosts_answered: Arc::default(),
         auth: fake::auth(),
         snapshots: Arc::new(tokio::sync::Semaphore::new(1)),
+        confirmations: Arc::default(),
+        started_at: tokio::time::Instant::now(),
     };
     (ctx, stop)
 }
@@ -92,7 +94,7 @@ fn pair() -> Pair {
 
 impl Pair {
     fn ask(&self, request: pb::watch_request::RequestUnion) {
-        let request = pb::WatchRequest { request_union: Some(request) };
+        let request = pb::WatchRequest { request_union: Some(request), ..Default::default() };
         self.client.as_ref().expect("the client still talks").send(Ok(request)).expect("it is listened to");
     }
 
@@ -174,7 +176,11 @@ async fn requests_are_passed_on_in_order_as_the_hub_reads_them() {
     });
     pair.ask(pb::watch_request::RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id: 4 }));
     pair.ask(pb::watch_request::RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
-    pair.client.as_ref().expect("open").send(Ok(pb::WatchRequest { request_union: None })).expect("open");
+    pair.client
+        .as_ref()
+        .expect("open")
+        .send(Ok(pb::WatchRequest { request_union: None, ..Default::default() }))
+        .expect("open");
     pair.settle().await;
 
     let asked = pair.asked();

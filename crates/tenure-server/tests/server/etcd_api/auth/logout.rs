@@ -20,7 +20,10 @@ async fn set_password(root: &User, name: &str, password: &str) {
 async fn watch(user: &User) -> Streaming<pb::WatchResponse> {
     let create = pb::WatchCreateRequest { key: "b".into(), start_revision: 1, ..Default::default() };
     let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
-    let responses = user.watch().watch(tokio_stream::iter([pb::WatchRequest { request_union }])).await;
+    let responses = user
+        .watch()
+        .watch(tokio_stream::iter([pb::WatchRequest { request_union, ..Default::default() }]))
+        .await;
     let mut responses = responses.expect("a stream").into_inner();
     assert!(!next(&mut responses).await.canceled);
     responses

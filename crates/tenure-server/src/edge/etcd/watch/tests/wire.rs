@@ -95,7 +95,10 @@ impl Served {
 
 fn create(key: &'static str, start_revision: i64) -> pb::WatchRequest {
     let create = pb::WatchCreateRequest { key: key.into(), start_revision, ..Default::default() };
-    pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)) }
+    pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+        ..Default::default()
+    }
 }
 
 async fn next(responses: &mut Streaming<pb::WatchResponse>) -> pb::WatchResponse {

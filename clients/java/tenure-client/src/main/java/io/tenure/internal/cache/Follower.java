@@ -11,6 +11,7 @@ import io.tenure.etcd.ResponseHeader;
 import io.tenure.internal.keys.KeyRange;
 import io.tenure.internal.keys.Watches;
 import io.tenure.internal.leases.Core;
+import io.tenure.internal.net.Cluster;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
@@ -33,7 +34,7 @@ final class Follower implements Watches.Listener {
     private final CompletableFuture<Void> watching = new CompletableFuture<>();
     /** There is one for each call that waits, and one for a strict cache. */
     private final Set<Runnable> observers = new LinkedHashSet<>();
-    /** When the last linearizable read was sent whose revision the copy has reached. */
+    /** The copy has all changes that were acknowledged before this time. */
     private volatile long askedAt;
     private long loadedAt;
     /** When the watch last reported something. */
@@ -130,15 +131,16 @@ final class Follower implements Watches.Listener {
             isLoading = true;
             watches.close();
             int repairsBefore = repairCount;
-            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(() -> load(repairsBefore), error -> true, SECOND));
+            core.loop.after(Loop.RETRY_PAUSE, () -> core.loop.retry(() -> load(repairsBefore), error -> true, 4 * SECOND));
         }
     }
 
-    /** Refreshes the copy regularly, so that readers need not wait. */
+    /** Refreshes the copy regularly unless heartbeats confirm it, so that readers need not wait. */
     private void keepFresh(long pause, int repairsBefore) {
         core.loop.after(pause, () -> {
             if (isCurrent(repairsBefore)) {
-                Futures.always(refresh().thenRun(this::announce), () -> keepFresh(pause, repairsBefore));
+                boolean isConfirmed = pause >= Cluster.HEARTBEAT_OVERDUE && Clock.now() - askedAt < pause;
+                Futures.always((isConfirmed ? Futures.done() : refresh()).thenRun(this::announce), () -> keepFresh(pause, repairsBefore));
             }
         });
     }
@@ -230,6 +232,13 @@ final class Follower implements Watches.Listener {
         heardAt = Clock.now();
         revision = reached;
         announce();
+    }
+
+    @Override
+    public void confirmed(long time) {
+        if (!isLoading && runningCheckCount == 0 && time > askedAt) {
+            askedAt = time;
+        }
     }
 
     @Override

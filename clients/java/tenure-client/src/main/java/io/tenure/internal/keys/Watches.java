@@ -1,5 +1,6 @@
 package io.tenure.internal.keys;
 
+import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static io.tenure.internal.runtime.Clock.SECOND;
 import static java.util.Objects.requireNonNull;
 
@@ -50,12 +51,15 @@ public final class Watches implements Subscription {
         /** Says that the server has created the watch. This repeats on each new stream. */
         default void created() {}
 
+        /** Follows a heartbeat. The watch has had all changes that were acknowledged before this time. */
+        default void confirmed(long time) {}
+
         /** Says whether events must also have the key as it was before. */
         default boolean needsPreviousValues() {
             return false;
         }
 
-        /** Says whether someone waits for the changes. The client then probes its member, to leave one that hangs within a second. */
+        /** Says whether someone waits for the changes. The client then probes a member whose heartbeat is overdue. */
         default boolean isAwaited() {
             return true;
         }
@@ -63,7 +67,7 @@ public final class Watches implements Subscription {
 
     private static final Rpc<WatchRequest, WatchResponse> WATCH =
             Rpc.stream("etcdserverpb.Watch/Watch", WatchRequest.getDefaultInstance(), WatchResponse.getDefaultInstance());
-    /** Without its progress, a quiet watch could not resume after a compaction. */
+    /** Without heartbeats or its progress, a quiet watch could not resume after a compaction. */
     private static final long PROGRESS_INTERVAL = 4 * SECOND;
     private static final long REFUSED_PAUSE = SECOND;
     /** Further watches wait, so that the loop does not write thousands of requests at once. */
@@ -88,6 +92,7 @@ public final class Watches implements Subscription {
     private Subscription repair = () -> {};
     private CompletableFuture<Long> nextResponse = new CompletableFuture<>();
     private long openedAt;
+    private long heartbeatDue;
     /** A ping is never sent together with another create request, because their refusals look the same. */
     private boolean isPinging;
     private long lastId;
@@ -191,7 +196,8 @@ public final class Watches implements Subscription {
 
     private void ask(WatchRequest request) {
         if (stream != null) {
-            stream.send(request);
+            // The time asks for heartbeats.
+            stream.send(request.toBuilder().setClientClockMs(Math.max(Clock.now() / MILLISECOND, 1)).build());
             requireNonNull(resumable).expectResponse();
         }
     }
@@ -220,7 +226,9 @@ public final class Watches implements Subscription {
             if (entries.isEmpty() && lastId == idBefore) {
                 close();
             } else {
-                requestProgress();
+                if (Clock.now() >= heartbeatDue) {
+                    requestProgress();
+                }
                 tickLater();
             }
         });
@@ -267,6 +275,10 @@ public final class Watches implements Subscription {
             // A refused watch has not checked the data of its new server.
             boolean confirms = !response.getCanceled() || (isPinging && response.getCreated());
             dispatch(response);
+            if (response.hasHeartbeat()) {
+                heartbeatDue = Clock.now() + Cluster.HEARTBEAT_OVERDUE;
+                cluster.noteHeartbeat();
+            }
             if (confirms && refused.isEmpty()) {
                 CompletableFuture<Long> awaited = nextResponse;
                 nextResponse = new CompletableFuture<>();
@@ -329,6 +341,9 @@ public final class Watches implements Subscription {
                 entry.mayHaveGap = true;
                 entry.listener.changed(events, entry.reached);
                 entry.mayHaveGap = cluster.loop.isDamaged();
+                if (response.hasHeartbeat() && !entry.mayHaveGap) {
+                    entry.listener.confirmed(Math.min(Clock.fromMillis(response.getHeartbeat().getConfirmedAtMs()), Clock.now()));
+                }
             }
         }
 

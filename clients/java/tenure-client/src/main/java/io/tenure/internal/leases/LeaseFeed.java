@@ -39,6 +39,11 @@ public final class LeaseFeed implements ResumableStream.Listener<WatchRequest, W
     }
 
     @Override
+    public boolean movesWithoutLoss() {
+        return false;
+    }
+
+    @Override
     public void opened(Stream<WatchRequest, WatchResponse> stream) {
         hasGap = started.isDone();
         stream.send(request.build());

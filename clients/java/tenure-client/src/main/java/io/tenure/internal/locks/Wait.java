@@ -114,6 +114,10 @@ final class Wait {
     /** Finds a change that a silent watch has not reported. It reads no values, and leaves errors to the next round. */
     private void poll(QueuePosition position, KeyRange keyRange, CompletableFuture<Void> changed) {
         core.loop.unless(changed, POLL_INTERVAL_MIN + ThreadLocalRandom.current().nextLong(SECOND), () -> {
+            if (core.cluster.hasHeartbeats()) {
+                poll(position, keyRange, changed);
+                return;
+            }
             List<RequestOp> reads = new ArrayList<>();
             reads.add(Ops.read(keyRange.range().setKeysOnly(true).setMaxCreateRevision(claim.token).setMaxModRevision(position.revision)));
             if (claim.spec.isResizable()) {

@@ -1,6 +1,5 @@
 package io.tenure.internal.net;
 
-import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static io.tenure.internal.runtime.Clock.SECOND;
 
 import io.tenure.UnavailableException;
@@ -20,8 +19,9 @@ import java.util.function.Function;
 
 /** Sends requests to a member that answers. */
 public final class Cluster {
-    /** How often a client that waits for a stream checks that its member answers. */
-    private static final long PROBE_INTERVAL = 500 * MILLISECOND;
+    /** After this time without a heartbeat, a client that waits for a stream probes its member. They come every 2 s. */
+    public static final long HEARTBEAT_OVERDUE = 3 * SECOND;
+
     /** A firewall may have forgotten a connection that was idle for longer. */
     private static final long IDLE_MAX = 5 * SECOND;
     private static final int CALLS_MAX = 64;
@@ -38,6 +38,8 @@ public final class Cluster {
     private final Limiter limiter;
     private final Limiter largeWrites;
     private final WriteIds writeIds;
+    private final Home home;
+    private long heartbeatDue;
     private CompletableFuture<?> check = Futures.done();
     /** Completes when the next probe has ended. */
     private CompletableFuture<Void> probed = Futures.done();
@@ -47,6 +49,7 @@ public final class Cluster {
         this.login = login;
         this.timeout = timeout;
         members = new Members(loop, login, endpoints);
+        home = new Home(members, () -> login.ensure(this::authenticate));
         limiter = new Limiter(loop, timeout, CALLS_MAX);
         largeWrites = new Limiter(loop, timeout, LARGE_WRITES_MAX);
         writeIds = new WriteIds(loop, this);
@@ -88,6 +91,7 @@ public final class Cluster {
 
     /** Like {@link #hedged}, but needs no login while a stream of this method is idle. The server keeps it open after a new password. */
     public <T> CompletableFuture<T> renew(Rpc<?, ?> rpc, CallTimeouts timeouts, Attempt<T> attempt) {
+        home.moveIfDue();
         return new HedgedCall<>(loop, members, timeouts, () -> {
             Connection connection = members.current().renewals.established();
             return connection != null && connection.hasIdleStream(rpc) ? Futures.done() : login.ensure(this::authenticate);
@@ -186,12 +190,23 @@ public final class Cluster {
         return members.current().renewals.established() != null;
     }
 
-    /** An open stream does not show that its member answers. So one probe runs for all of them. */
+    /** A member sends them only while it has a quorum. */
+    public void noteHeartbeat() {
+        heartbeatDue = Clock.now() + HEARTBEAT_OVERDUE;
+        home.moveIfDue();
+    }
+
+    public boolean hasHeartbeats() {
+        return Clock.now() < heartbeatDue;
+    }
+
+    /** An open stream does not show that its member answers. So if a heartbeat is overdue, one probe runs for all of them. */
     public void monitor() {
         if (probed.isDone() && members.followers.stream().anyMatch(Members.Follower::isAwaited)) {
             CompletableFuture<Void> next = new CompletableFuture<>();
             probed = next;
-            loop.unless(next, PROBE_INTERVAL, () -> Futures.always(find(), () -> {
+            long delay = hasHeartbeats() ? heartbeatDue - Clock.now() : HEARTBEAT_OVERDUE;
+            loop.unless(next, delay, () -> Futures.always(hasHeartbeats() ? Futures.done() : find(), () -> {
                 next.complete(null);
                 monitor();
             }));

@@ -39,7 +39,7 @@ public final class Connection {
     private static final int PREFIX_BYTES = 5;
     /** A proxy for HTTP/2 does not pass this setting on, so it shows the server that none is in between. See {@link TxnStreams}. */
     private static final int DIRECT_HEADER_LIST_BYTES = 65_521;
-    private static final ListRequest PROBE = ListRequest.newBuilder().addIds(Long.MAX_VALUE).build();
+    static final ListRequest PROBE = ListRequest.newBuilder().addIds(Long.MAX_VALUE).build();
     private static final RangeRequest ETCD_PROBE = RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8("health")).build();
 
     public final TxnStreams transactions;

@@ -46,6 +46,11 @@ public final class Environment {
                 + "a real cluster; use TenureServer.client(), or build the client after useAsDefault()");
     }
 
+    /** A file of variables may add quotes and spaces. */
+    static boolean allowsSpreading() {
+        return !get("SPREAD").matches("(?i)\\W*(0|f|false|no|off)\\W*");
+    }
+
     private static String get(String name) {
         return System.getenv().getOrDefault("TENURE_" + name, "");
     }

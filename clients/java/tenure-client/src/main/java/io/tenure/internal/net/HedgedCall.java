@@ -112,7 +112,7 @@ final class HedgedCall<T> {
     private void askAfter(long pause, Member member) {
         askedAt.remove(member);
         if (pausing.add(member)) {
-            loop.unless(result, pause, () -> {
+            loop.unless(result, Loop.jittered(pause), () -> {
                 pausing.remove(member);
                 ask(member, 2 * pause);
             });

@@ -18,6 +18,9 @@ final class Members {
 
         /** Says whether someone waits for its messages, so that a member that hangs must be noticed quickly. */
         boolean isAwaited();
+
+        /** Says whether the program misses nothing if it moves. */
+        boolean movesWithoutLoss();
     }
 
     final List<Member> all;
@@ -38,12 +41,20 @@ final class Members {
 
     /** Switches to a member that was faster, unless another request has caused a switch meanwhile. */
     void replace(Member slower, Member faster) {
-        if (current.equals(slower) && !current.equals(faster)) {
-            current = faster;
+        if (move(slower, faster)) {
             loop.count(Metric.FAILOVERS, 1);
-            loop.log.info("switched from " + slower.endpoint + " to " + faster.endpoint);
-            new ArrayList<>(followers).forEach(Follower::move);
         }
+    }
+
+    /** Returns false if the client is no longer at the first member, or if both are the same. */
+    boolean move(Member from, Member to) {
+        if (!current.equals(from) || current.equals(to)) {
+            return false;
+        }
+        current = to;
+        loop.log.info("switched from " + from.endpoint + " to " + to.endpoint);
+        new ArrayList<>(followers).forEach(Follower::move);
+        return true;
     }
 
     UnavailableException unavailable(Map<Member, RuntimeException> errors) {

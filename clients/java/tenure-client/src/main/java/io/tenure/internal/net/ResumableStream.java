@@ -8,6 +8,7 @@ import io.tenure.TenureException;
 import io.tenure.UnavailableException;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
+import io.tenure.internal.runtime.Loop;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
@@ -23,6 +24,11 @@ public final class ResumableStream<Q, R> implements Subscription, Members.Follow
 
         /** Says whether someone waits for the stream. If not, only its own requests and the renewals show that its member hangs. */
         default boolean isAwaited() {
+            return true;
+        }
+
+        /** Says whether the program misses nothing if the stream is opened again. If not, the client does not move home. */
+        default boolean movesWithoutLoss() {
             return true;
         }
     }
@@ -62,6 +68,11 @@ public final class ResumableStream<Q, R> implements Subscription, Members.Follow
     @Override
     public boolean isAwaited() {
         return listener.isAwaited();
+    }
+
+    @Override
+    public boolean movesWithoutLoss() {
+        return listener.movesWithoutLoss();
     }
 
     /** Replaces the stream unless something arrives soon. Behind a proxy, one stream can be silent while its connection works. */
@@ -112,7 +123,7 @@ public final class ResumableStream<Q, R> implements Subscription, Members.Follow
         if (stream != null) {
             closeStream();
             // A stream that fails at once must not keep both sides busy.
-            cluster.loop.after(Math.max(openedAt + PAUSE_MAX - Clock.now(), 0), this::open);
+            cluster.loop.after(Math.max(openedAt + Loop.jittered(PAUSE_MAX) - Clock.now(), 0), this::open);
         }
     }
 

@@ -20,6 +20,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -193,7 +194,7 @@ public final class Loop implements Executor {
                 Futures.when(Futures.start(operation), result::complete, error -> {
                     if (repeats.test(error)) {
                         pause = Math.min(2 * pause, pauseMax);
-                        after(pause, this);
+                        after(jittered(pause), this);
                     } else {
                         result.completeExceptionally(error);
                     }
@@ -201,6 +202,11 @@ public final class Loop implements Executor {
             }
         }.run();
         return result;
+    }
+
+    /** Shortens the pause before a retry by up to a half. Many clients fail at the same moment, and must not come back together. */
+    public static long jittered(long pause) {
+        return pause - ThreadLocalRandom.current().nextLong(pause / 2 + 1);
     }
 
     @SuppressWarnings("EnumOrdinal")

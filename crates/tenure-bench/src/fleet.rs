@@ -1,0 +1,256 @@
+//! `bench fleet`: runs many real agents in this process. It measures what an idle agent costs, and how soon agents show changes.
+
+mod deliveries;
+
+use std::{
+    cell::RefCell,
+    path::Path,
+    process,
+    rc::Rc,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use serde_json::json;
+use tenure_client::{Client, Get, Options, Put, Txn, clients::ListClientsRequest};
+use tenure_daemon::{Agent, Settings};
+use tokio::{task::JoinSet, time::sleep};
+
+use self::deliveries::Deliveries;
+use crate::{
+    args, clients::allow_connections, clock, process::Usage, progress::Progress, report::Figures,
+    stats::each, target::Target,
+};
+
+/// So many agents start, read their services, or stop at the same time.
+const CONCURRENT_AGENTS: usize = 16;
+
+/// The default of `--max-txn-ops`.
+const PUTS_PER_TXN: usize = 128;
+
+/// Two connections, the lock of its directory, and connections to other members during a failover.
+const FILES_PER_AGENT: u64 = 6;
+
+/// For a step of the start, and for the last changes to arrive.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Work that follows the start, such as the first check of the members, ends in this time.
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// The longest time for which a member counts requests in one call.
+const WINDOW_MAX: Duration = Duration::from_secs(10);
+
+/// The names and keys of one run.
+struct Layout<'a> {
+    bench: &'a args::Fleet,
+    prefix: String,
+}
+
+impl Layout<'_> {
+    fn service(&self, number: u32) -> String {
+        format!("{}{}", self.prefix, number % self.bench.services)
+    }
+
+    fn node(&self, number: u32) -> String {
+        format!("{}{:06}", self.prefix, number % self.bench.agents)
+    }
+
+    /// The instances below this number are keys without a lease.
+    fn plain_count(&self) -> u32 {
+        let args::Fleet { agents, own_instances, instances, services, .. } = *self.bench;
+        instances.saturating_sub(agents * own_instances).max(services)
+    }
+
+    fn put(&self, instance: u32, version: u64) -> Put {
+        // The instances of a service are on different nodes.
+        let node = self.node(instance + instance / self.bench.services);
+        let value = json!({
+            "address": "10.0.0.1", "port": 8080, "tags": ["v1", "prod"], "meta": {"version": version.to_string()}, "health": "healthy",
+        });
+        Put::new(format!("/services/{}/plain-{instance}@{node}", self.service(instance)), value.to_string())
+    }
+
+    /// The numbers of the services that an agent follows. All services have about the same number of followers.
+    fn used_by(&self, agent: u32) -> impl Iterator<Item = u32> + use<> {
+        let args::Fleet { used_services, services, .. } = *self.bench;
+        (0..used_services.min(services)).map(move |at| (agent * used_services + at) % services)
+    }
+}
+
+pub async fn run(bench: &args::Fleet, targets: &[Rc<Target>], progress: &Progress) -> Result<Vec<Figures>> {
+    allow_connections(FILES_PER_AGENT * u64::from(bench.agents))?;
+    let mut all = Vec::new();
+    for target in targets {
+        let measured = measure(bench, target, progress).await;
+        all.push(measured.with_context(|| format!("{} at {}", target.name, target.endpoint))?);
+    }
+    Ok(all)
+}
+
+async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> Result<Figures> {
+    let layout = Layout { bench, prefix: target.name_prefix() };
+    let client = target.cluster_client(0)?;
+    progress.say(format!("writing {} instances", layout.plain_count()));
+    for instances in Vec::from_iter(0..layout.plain_count()).chunks(PUTS_PER_TXN) {
+        client.txn(instances.iter().map(|one| layout.put(*one, 0)).fold(Txn::new(), Txn::then)).await?;
+    }
+
+    progress.say(format!("starting {} agents", bench.agents));
+    let before = (Instant::now(), target.usage()?, Usage::of(&[process::id()])?);
+    let folder = tempfile::Builder::new().prefix("tenure-bench-").tempdir()?;
+    let starts = (0..bench.agents).map(|number| start(&layout, number, &client, folder.path()));
+    let agents: Vec<_> =
+        stream::iter(starts).buffered(CONCURRENT_AGENTS).inspect(|_| progress.add(1)).try_collect().await?;
+    progress.say("reading the services".to_owned());
+    let deliveries = Rc::new(RefCell::new(Deliveries::default()));
+    let mut queries = JoinSet::new();
+    for (first, some) in (0..).step_by(CONCURRENT_AGENTS).zip(agents.chunks(CONCURRENT_AGENTS)) {
+        for (number, agent) in (first..).zip(some) {
+            follow(&layout, number, agent, &deliveries, &mut queries);
+        }
+        wait_until("the agents have read their services", || deliveries.borrow().are_all_followed()).await?;
+        progress.add(some.len() as u64);
+    }
+    let mut figures = Figures::new();
+    figures.set("agents", f64::from(bench.agents));
+    figures.set("start_s", before.0.elapsed().as_secs_f64());
+
+    progress.say("the agents are idle".to_owned());
+    sleep(SETTLE_TIME_MAX.min(bench.duration)).await;
+    measure_idle(bench, target, &mut figures).await?;
+    let kib_per_agent = |now: Usage, before: &Usage| {
+        each(now.rss_bytes.saturating_sub(before.rss_bytes) as f64 / 1024.0, bench.agents.into())
+    };
+    figures.set("agent_kib", kib_per_agent(Usage::of(&[process::id()])?, &before.2));
+    if target.has_processes() {
+        figures.set("kib_per_client", kib_per_agent(target.usage()?, &before.1));
+    }
+
+    progress.say("changing instances; you can stop a member now".to_owned());
+    let started_at = client.get(Get::prefix(format!("/services/{}", layout.prefix)).count_only()).await?;
+    figures.set("errors", change(&layout, &client, &deliveries, progress).await as f64);
+    // Those that never arrive count as missed.
+    let _ = wait_until("all changes have arrived", || deliveries.borrow().missing_count() == 0).await;
+    deliveries.borrow().report(&mut figures);
+    figures.set(
+        "lost",
+        lost_count(&layout, &client, started_at.header.unwrap_or_default().revision).await? as f64,
+    );
+
+    progress.say("stopping the agents".to_owned());
+    drop(queries);
+    let leave = async |agent: Agent| {
+        // If this fails, its leases expire.
+        let _ = agent.leave().await;
+        agent.stop().await;
+    };
+    stream::iter(agents).for_each_concurrent(CONCURRENT_AGENTS, leave).await;
+    Ok(figures)
+}
+
+/// Returns when the agent has registered its instances.
+async fn start(layout: &Layout<'_>, number: u32, client: &Client, folder: &Path) -> Result<Agent> {
+    let own_count = layout.bench.own_instances;
+    let own = |at| json!({"name": layout.service(number * own_count + at), "id": format!("own-{at}"), "port": 8080});
+    let file = folder.join(format!("{number}.json"));
+    std::fs::write(&file, json!({"services": Vec::from_iter((0..own_count).map(own))}).to_string())?;
+    let mut settings = Settings::new(folder.join(number.to_string()));
+    settings.listen.clear();
+    settings.dns = None;
+    settings.node = Some(layout.node(number));
+    settings.address = Some("10.0.0.1".to_owned());
+    settings.service_files = vec![file];
+    settings.saves_copy = false;
+    // The leases must not outlast the run for days.
+    settings.grace = WAIT_MAX;
+    let agent =
+        Agent::start(client.with_request_timeout(Options::default().request_timeout), settings).await?;
+    wait_until("an agent has registered its instances", || agent.has_registered_all()).await?;
+    Ok(agent)
+}
+
+fn follow(
+    layout: &Layout<'_>,
+    number: u32,
+    agent: &Agent,
+    deliveries: &Rc<RefCell<Deliveries>>,
+    queries: &mut JoinSet<()>,
+) {
+    for service in layout.used_by(number) {
+        let follower = deliveries.borrow_mut().add_follower(service);
+        let deliveries = Rc::clone(deliveries);
+        let note = move |revision| deliveries.borrow_mut().note_answer(follower, revision, clock::now_ns());
+        queries.spawn_local(agent.follow_service(layout.service(service), note));
+    }
+}
+
+async fn wait_until(what: &str, is_done: impl Fn() -> bool) -> Result<()> {
+    let began = Instant::now();
+    while !is_done() {
+        ensure!(began.elapsed() < WAIT_MAX, "timed out while waiting until {what}");
+        sleep(WAIT_PAUSE).await;
+    }
+    Ok(())
+}
+
+async fn measure_idle(bench: &args::Fleet, target: &Target, figures: &mut Figures) -> Result<()> {
+    let window = WINDOW_MAX.min(bench.duration);
+    let request =
+        ListClientsRequest { window_ms: window.as_millis() as u32, ..ListClientsRequest::default() };
+    let (began, before) = (Instant::now(), target.usage()?);
+    let loads = try_join_all(target.members().iter().map(|member| member.list_clients(request)));
+    let (loads, ()) = tokio::join!(loads, sleep(bench.duration));
+    let agent_seconds = f64::from(bench.agents) * began.elapsed().as_secs_f64();
+    if target.has_processes() {
+        figures.set("idle_cpu_us_per_s", (target.usage()? - before).as_secs_f64() * 1e6 / agent_seconds);
+    }
+    // etcd does not report its clients.
+    let loads = match loads {
+        Err(error) if error.needs_upgrade() => return Ok(()),
+        loads => loads?,
+    };
+    let requests: u64 = loads.iter().flat_map(|load| &load.clients).map(|one| one.requests).sum();
+    figures.set("idle_requests_per_s", each(requests as f64 / window.as_secs_f64(), bench.agents.into()));
+    let connections = loads.iter().map(|load| load.clients.iter().map(|one| one.connections).sum::<u64>());
+    figures
+        .set("connections_max_share", each(connections.clone().max().unwrap_or(0) as f64, connections.sum()));
+    Ok(())
+}
+
+/// Changes one service after the other, at a constant rate. Returns how many writes have failed.
+async fn change(
+    layout: &Layout<'_>,
+    client: &Client,
+    deliveries: &RefCell<Deliveries>,
+    progress: &Progress,
+) -> usize {
+    let args::Fleet { rate, duration, services, .. } = *layout.bench;
+    let began_ns = clock::now_ns();
+    let count = (duration.as_secs_f64() * f64::from(rate)).ceil() as u64;
+    let due = stream::iter(0..count).then(async |number| {
+        clock::sleep_until(began_ns + number * 1_000_000_000 / u64::from(rate)).await;
+        number
+    });
+    let write = async |number: u64| {
+        let service = (number % u64::from(services)) as u32;
+        let sent_ns = clock::now_ns();
+        let revision = client.put(layout.put(service, number + 1)).await.ok()?.header?.revision;
+        deliveries.borrow_mut().note_change(service, revision, sent_ns);
+        progress.add(1);
+        Some(())
+    };
+    let failures = due
+        .map(write)
+        .buffer_unordered(rate as usize)
+        .filter(|written| std::future::ready(written.is_none()));
+    failures.count().await
+}
+
+/// How many of the agents' instances are missing, or were registered again after this revision.
+async fn lost_count(layout: &Layout<'_>, client: &Client, revision: i64) -> Result<u64> {
+    let kept = Get::prefix(format!("/services/{}", layout.prefix)).created_until(revision).keys_only();
+    let expected = layout.plain_count() + layout.bench.agents * layout.bench.own_instances;
+    Ok(u64::from(expected).saturating_sub(client.get(kept).await?.kvs.len() as u64))
+}

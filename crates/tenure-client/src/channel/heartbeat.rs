@@ -1,0 +1,71 @@
+//! Keeps the last heartbeat that a watch stream of the client has received. A member sends them only while it has a quorum. So as long as
+//! they arrive, nothing needs to poll the cluster. etcd and members of `a24bf995` send none.
+
+use std::{sync::PoisonError, time::Duration};
+
+use tenure_proto::{etcdserverpb::WatchHeartbeat, limits::HEARTBEAT_INTERVAL_MS};
+use tokio::time::{self, Instant};
+
+use super::{Client, link::Link};
+
+/// After this time without a heartbeat, the next one is overdue.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(HEARTBEAT_INTERVAL_MS + 1000);
+
+/// After this time, the server may have been replaced by one that sends no heartbeats.
+const RECENT_MAX: Duration = Duration::from_secs(300);
+
+/// What a heartbeat says about the cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct Heartbeat {
+    /// It changes with the leader.
+    raft_term: u64,
+    /// The oldest revision that is left.
+    pub compact_revision: i64,
+    /// The timeline may lack the events `late` and `recovered` up to this date.
+    pub lateness_lost_until_unix_ms: u64,
+    received_at: Instant,
+}
+
+impl Client {
+    /// The last heartbeat on any stream of this client, unless the next one is overdue.
+    #[doc(hidden)]
+    pub fn heartbeat(&self) -> Option<Heartbeat> {
+        self.shared.heartbeat.borrow().filter(|last| last.received_at.elapsed() < SILENCE_MAX)
+    }
+
+    /// Like [`Client::heartbeat`], but it also returns one that is a few minutes old. Use it for what a poll of a slow cluster is not worth.
+    #[doc(hidden)]
+    pub fn recent_heartbeat(&self) -> Option<Heartbeat> {
+        self.shared.heartbeat.borrow().filter(|last| last.received_at.elapsed() < RECENT_MAX)
+    }
+
+    /// Returns once a heartbeat is overdue, or has another term.
+    #[doc(hidden)]
+    pub async fn while_leader_stays(&self, raft_term: u64) {
+        let mut heartbeats = self.shared.heartbeat.subscribe();
+        while let Some(last) = self.heartbeat().filter(|last| last.raft_term == raft_term) {
+            let _ = time::timeout_at(last.received_at + SILENCE_MAX, heartbeats.changed()).await;
+        }
+    }
+
+    pub(super) fn note_heartbeat(&self, link: &Link, raft_term: u64, heartbeat: &WatchHeartbeat) {
+        let WatchHeartbeat { compact_revision, lateness_lost_until_unix_ms, .. } = *heartbeat;
+        let received_at = Instant::now();
+        *link.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(received_at);
+        let heartbeat = Heartbeat { raft_term, compact_revision, lateness_lost_until_unix_ms, received_at };
+        self.shared.heartbeat.send_replace(Some(heartbeat));
+    }
+}
+
+impl Link {
+    /// Returns once this connection has had no heartbeat for [`SILENCE_MAX`], counted from this call at the earliest.
+    pub(super) async fn until_silent(&self) {
+        let mut since = Instant::now();
+        loop {
+            time::sleep_until(since + SILENCE_MAX).await;
+            let last = *self.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let Some(last) = last.filter(|last| *last > since) else { return };
+            since = last;
+        }
+    }
+}

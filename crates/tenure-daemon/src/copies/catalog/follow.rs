@@ -1,0 +1,116 @@
+//! Follows one service or all of them in the cluster, and applies their changes to the list.
+
+use std::{mem, time::Duration};
+
+use tenure_agent::services::{Change, Follower, key_ranges};
+use tenure_client::Get;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{Catalog, OUTDATED_AFTER, reload::Reload};
+use crate::{
+    copies::history::History,
+    problem::{Problem, Result},
+};
+
+/// How often the date of a copy is updated while it has no changes.
+const AGE_EVERY: Duration = Duration::from_secs(1);
+
+impl Catalog {
+    /// Passes to `confirm` when the cluster last confirmed the copy. Returns if there is no first copy, or if the user has lost the
+    /// permission. An outage keeps the last copy.
+    pub(super) async fn follow(&self, service: Option<&str>, confirm: impl Fn(Instant)) -> Problem {
+        // Boxed, because an agent can follow a thousand services, and this future is large.
+        let mut follower = match Box::pin(self.services.follow(service)).await {
+            Ok(follower) => follower,
+            Err(error) => return error.into(),
+        };
+        if service.is_none() {
+            self.singles().stop();
+        }
+        follower.has_checks = true;
+        let first = follower.changes().await;
+        let mut history = History::start(&self.services.client, &follower);
+        let mut causes = follower.take_causes();
+        let orders = mem::take(&mut causes.orders);
+        history.look_up(causes).await;
+        self.list().replace(service, first, history.explain(&follower), &self.local);
+        self.list().note_orders(orders);
+        self.list().note_first_read();
+        self.missing_changed.notify_one();
+        self.take_saved(service);
+        let confirmed_at = watch::Sender::new(Instant::now());
+        let has_preview = self.list().has_preview();
+        let update = async {
+            // It collects changes only while the history is asked, which has a time limit.
+            let mut next_batch = Vec::new();
+            loop {
+                let age = follower.age().await;
+                confirmed_at.send_replace(Instant::now() - age);
+                confirm(*confirmed_at.borrow());
+                let mut batch = mem::take(&mut next_batch);
+                if batch.is_empty() {
+                    batch = timeout(AGE_EVERY, self.receive(&mut follower)).await.unwrap_or_default();
+                }
+                let mut causes = follower.take_causes();
+                let orders = mem::take(&mut causes.orders);
+                let keep_receiving = async {
+                    loop {
+                        next_batch.extend(self.receive(&mut follower).await);
+                    }
+                };
+                tokio::select! {
+                    biased;
+                    () = history.look_up(causes) => {}
+                    () = keep_receiving, if has_preview => {}
+                }
+                let mut list = self.list();
+                list.update(batch, history.explain(&follower), &self.local);
+                list.note_orders(orders);
+                list.trim_preview(service, &next_batch);
+                if list.has_missing() {
+                    self.missing_changed.notify_one();
+                }
+            }
+        };
+        let problem = tokio::select! {
+            never = update => never,
+            problem = self.until_forbidden(service, &confirmed_at) => problem,
+        };
+        self.list().clear(service, &self.local);
+        problem
+    }
+
+    /// Waits for changes, and shows them to xDS at once. It is cancel-safe.
+    async fn receive(&self, follower: &mut Follower) -> Vec<Change> {
+        let changes = follower.changes().await;
+        let reload = follower.causes().reloaded_after.and_then(|revision| Reload::of(&changes, revision));
+        let mut list = self.list();
+        reload.into_iter().for_each(|reload| list.recovery.note_reload(reload));
+        list.add_to_preview(&changes);
+        changes
+    }
+
+    async fn until_forbidden(&self, service: Option<&str>, confirmed_at: &watch::Sender<Instant>) -> Problem {
+        loop {
+            sleep(OUTDATED_AFTER / 2).await;
+            let is_outdated = confirmed_at.borrow().elapsed() > OUTDATED_AFTER;
+            if is_outdated
+                && let Err(problem) = Box::pin(self.check_permission(service)).await
+                && problem.is_forbidden()
+            {
+                return problem;
+            }
+        }
+    }
+
+    /// It reads no instance, because the copy may also be outdated because the cluster is overloaded.
+    async fn check_permission(&self, service: Option<&str>) -> Result<()> {
+        for range in key_ranges(service).map_err(Problem::invalid)? {
+            self.services.client.get(Get::new(range).count_only().serializable()).await?;
+        }
+        Ok(())
+    }
+}

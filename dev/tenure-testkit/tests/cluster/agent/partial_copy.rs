@@ -1,0 +1,258 @@
+//! Agents in a cluster with more instances than `--whole-copy-max`. They follow only the services that callers use.
+
+use serde_json::{Value, json};
+use tenure_agent::services::{self, node_key_ranges};
+use tenure_client::{Delete, KeyRange, Put};
+use tenure_daemon::Settings;
+use tenure_testkit::{TestAgent, TestCluster, eventually, eventually_within, simulate};
+use tokio::time::sleep;
+
+use super::{HOUR, SECOND, ids, register, wait_for_ids, with_ttl};
+
+const WHOLE_COPY_MAX: usize = 5;
+
+fn small_copy(settings: &mut Settings) {
+    settings.whole_copy_max = WHOLE_COPY_MAX;
+}
+
+async fn put(cluster: &TestCluster, instance: &str) {
+    cluster
+        .admin()
+        .put(Put::new(format!("/services/{instance}"), "10.0.0.9:80"))
+        .await
+        .expect("the cluster works");
+}
+
+/// The services `s0` to `s9` have one instance each. Returns the first agent, which works for the whole cluster, and an ordinary one.
+async fn start(member_count: usize) -> (TestCluster, TestAgent, TestAgent) {
+    let cluster = TestCluster::start(member_count).await;
+    for number in 0..10 {
+        put(&cluster, &format!("s{number}/1")).await;
+    }
+    let first = cluster.agent_with("a", small_copy).await;
+    first.get("/v1/catalog/nodes").await.ok();
+    let agent = cluster.agent_with("z", small_copy).await;
+    (cluster, first, agent)
+}
+
+async fn wait_for_count(agent: &TestAgent, expected: usize) {
+    let has_count = async || agent.metric("listed_instances").await == expected as f64;
+    eventually_within(2 * HOUR / 60, &format!("the agent has {expected} instances"), has_count).await;
+}
+
+async fn service(agent: &TestAgent, name: &str) -> Value {
+    agent.get(&format!("/v1/health/service/{name}")).await.json()
+}
+
+#[test]
+fn an_agent_follows_what_it_is_asked_for_and_lists_everything_on_request() {
+    simulate(async || {
+        let (cluster, first, agent) = start(1).await;
+        wait_for_count(&first, 10).await;
+        assert_eq!(agent.metric("listed_instances").await, 0.0);
+        assert_eq!(ids(&agent, "s1").await, ["1"]);
+        assert_eq!(agent.metric("listed_instances").await, 1.0);
+        let blocked = agent.block("/v1/health/service/s1").await;
+        put(&cluster, "s1/2").await;
+        assert_eq!(blocked.reply().await.json().as_array().unwrap().len(), 2);
+
+        let names = agent.get("/v1/catalog/services").await.json();
+        assert_eq!(names, first.get("/v1/catalog/services").await.json());
+        assert_eq!(agent.get("/v1/catalog/nodes").await.json(), first.get("/v1/catalog/nodes").await.json());
+        assert_eq!(agent.metric("listed_instances").await, 11.0);
+        sleep(HOUR / 6).await;
+        wait_for_count(&agent, 2).await;
+        put(&cluster, "s1/3").await;
+        wait_for_ids(&agent, "s1", &["1", "2", "3"]).await;
+    });
+}
+
+#[test]
+fn a_cluster_that_grows_past_the_limit_interrupts_no_query() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let _first = cluster.agent("a").await;
+        let agent = cluster.agent_with("z", small_copy).await;
+        put(&cluster, "used/1").await;
+        wait_for_ids(&agent, "used", &["1"]).await;
+        let blocked = agent.block("/v1/health/service/used").await;
+        for number in 0..WHOLE_COPY_MAX {
+            put(&cluster, &format!("other/{number}")).await;
+        }
+        sleep(20 * SECOND).await;
+        assert_eq!(agent.metric("listed_instances").await, 1.0);
+        put(&cluster, "used/2").await;
+        assert!(!blocked.reply().await.json().as_array().unwrap().is_empty());
+        wait_for_ids(&agent, "used", &["1", "2"]).await;
+    });
+}
+
+#[test]
+fn in_an_outage_idle_services_are_answered_and_unknown_ones_fail() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        assert_eq!(ids(&agent, "s1").await, ["1"]);
+        assert_eq!(ids(&agent, "s2").await, ["1"]);
+        sleep(HOUR / 2).await;
+        wait_for_count(&agent, 0).await;
+        put(&cluster, "s1/2").await;
+        put(&cluster, "s2/2").await;
+        assert_eq!(
+            ids(&agent, "s2").await,
+            ["1", "2"],
+            "a dormant copy does not answer while the cluster does"
+        );
+        sleep(2 * SECOND).await;
+
+        cluster.partition("z");
+        for restarts in [false, true] {
+            if restarts {
+                cluster.kill("z");
+                cluster.restart("z");
+                agent.wait_until_listening().await;
+            }
+            sleep(15 * SECOND).await;
+            assert_eq!(ids(&agent, "s1").await, ["1"]);
+            assert_eq!(ids(&agent, "s2").await, ["1", "2"]);
+            for path in ["/v1/health/service/s3", "/v1/catalog/services", "/api/v1/services/s3"] {
+                assert_eq!(agent.get(path).await.status, 503, "{path}");
+            }
+        }
+        cluster.heal("z");
+        wait_for_ids(&agent, "s1", &["1", "2"]).await;
+        agent.wait_until_healthy().await;
+        assert_eq!(ids(&agent, "s3").await, ["1"]);
+        assert_eq!(agent.metric("listed_instances").await, 5.0);
+    });
+}
+
+#[test]
+fn the_case_of_a_name_does_not_matter() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        for instance in ["OrderDB/1", "orderdb/2", "Order/3", "OrderDBx/4"] {
+            put(&cluster, instance).await;
+        }
+        assert_eq!(ids(&agent, "oRdErDb").await, ["1", "2"]);
+        cluster.admin().delete(Delete::key("/services/OrderDB/1")).await.unwrap();
+        wait_for_ids(&agent, "orderdb", &["2"]).await;
+
+        assert!(ids(&agent, "later").await.is_empty());
+        put(&cluster, "Later/1").await;
+        wait_for_ids(&agent, "later", &["1"]).await;
+    });
+}
+
+#[test]
+fn answers_have_the_nodes_and_indexes_that_a_whole_copy_gives() {
+    simulate(async || {
+        let (cluster, first, agent) = start(1).await;
+        let mut others = Vec::new();
+        for host in ["b", "c", "d", "e", "f", "g"] {
+            let with_meta = |settings: &mut Settings| {
+                small_copy(settings);
+                settings.node_meta.insert("rack".to_owned(), host.to_owned());
+            };
+            others.push(cluster.agent_with(host, with_meta).await);
+        }
+        register(&others[5], with_ttl("1")).await;
+        wait_for_ids(&first, "web", &["1"]).await;
+        assert_eq!(ids(&agent, "web?node-meta=rack:g").await, ["1"]);
+        let agree = async || {
+            sleep(SECOND).await;
+            let [own, whole] =
+                [agent.get("/v1/health/service/web").await, first.get("/v1/health/service/web").await];
+            assert_eq!((own.index(), own.json()), (whole.index(), whole.json()));
+        };
+        agree().await;
+        register(&others[4], with_ttl("2")).await;
+        agree().await;
+
+        cluster.kill("g");
+        sleep(12 * SECOND).await;
+        assert_eq!(ids(&agent, "web?passing").await, ["2"]);
+        agree().await;
+        let has_problems = async |agent: &TestAgent| agent.get("/metrics").await.text().contains("node_down");
+        assert!(has_problems(&first).await && !has_problems(&agent).await);
+    });
+}
+
+#[test]
+fn the_next_agent_takes_over_the_work_for_the_cluster() {
+    simulate(async || {
+        let (cluster, first, agent) = start(1).await;
+        let session =
+            first.put("/v1/session/create", json!({})).await.json()["ID"].as_str().unwrap().to_owned();
+        cluster.kill("a");
+        let has_ended = async || agent.get(&format!("/v1/session/info/{session}")).await.json() == json!([]);
+        eventually("the session of the dead node ends", has_ended).await;
+        wait_for_count(&agent, 10).await;
+    });
+}
+
+#[test]
+fn a_user_for_the_services_and_its_node_can_have_a_partial_copy() {
+    simulate(async || {
+        let (cluster, _first, _) = start(1).await;
+        let ranges: Vec<KeyRange> =
+            [services::key_ranges(None).unwrap(), vec![node_key_ranges("y").1]].concat();
+        let agent = cluster.agent_as("y", cluster.add_user("y", ranges).await, small_copy).await;
+        register(&agent, with_ttl("1")).await;
+        assert_eq!(service(&agent, "web").await[0]["Node"]["Node"], "y");
+        assert_eq!(ids(&agent, "s1").await, ["1"]);
+        assert_eq!(agent.metric("listed_instances").await, 2.0);
+    });
+}
+
+async fn total(cluster: &TestCluster, metric: &str) -> f64 {
+    let mut sum = 0.0;
+    for member in cluster.members() {
+        sum += cluster.metric(member, metric).await;
+    }
+    sum
+}
+
+#[test]
+fn an_idle_agent_sends_little_besides_its_renewals() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(3).await;
+        register(&agent, with_ttl("1")).await;
+        for number in 0..10 {
+            ids(&agent, &format!("s{number}")).await;
+        }
+        sleep(100 * SECOND).await;
+        let before = total(&cluster, "grpc_server_msg_received_total").await;
+        sleep(300 * SECOND).await;
+        let per_agent_and_second = (total(&cluster, "grpc_server_msg_received_total").await - before) / 600.0;
+        assert!((0.25..=0.5).contains(&per_agent_and_second), "{per_agent_and_second}");
+        assert_eq!(cluster.stream_count("z", "Watch"), 2, "one for keys, and one for leases");
+        assert!(agent.metric("list_age_seconds").await < 4.0);
+    });
+}
+
+#[test]
+fn a_reconnect_reads_only_the_late_leases_and_notices_those_that_have_recovered() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        let other = cluster.agent_with("b", small_copy).await;
+        for number in 0..100 {
+            register(&other, with_ttl(&number.to_string())).await;
+        }
+        cluster.partition("b");
+        let passing = async || ids(&agent, "web?passing").await.len();
+        eventually_within(HOUR, "the instances are late", async || passing().await == 0).await;
+        cluster.partition("z");
+        cluster.heal("b");
+        sleep(20 * SECOND).await;
+        cluster.heal("z");
+        eventually("the instances are healthy", async || passing().await == 100).await;
+
+        sleep(30 * SECOND).await;
+        let sent_bytes = async || total(&cluster, "etcd_network_client_grpc_sent_bytes_total").await;
+        let before = sent_bytes().await;
+        cluster.disconnect("z");
+        sleep(3 * SECOND).await;
+        assert!(sent_bytes().await - before < 5000.0, "{}", sent_bytes().await - before);
+        assert!(agent.metric("list_age_seconds").await < 4.0);
+    });
+}

@@ -1,0 +1,91 @@
+//! The heartbeats of watch streams, which replace the polls of clients.
+
+use std::time::Duration;
+
+use tenure_client::{Put, Watch};
+use tenure_testkit::{TestCluster, eventually, simulate};
+use tokio::time::sleep;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn received_count(cluster: &TestCluster) -> f64 {
+    cluster.metric("m1", "grpc_server_msg_received_total").await
+}
+
+#[test]
+fn a_cache_stays_current_without_requests() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let cache = cluster.client("a").cache("k").open().await.unwrap();
+        sleep(5 * SECOND).await;
+        let before = received_count(&cluster).await;
+        for _ in 0..600 {
+            sleep(SECOND).await;
+            assert!(cache.get("k").await.unwrap().age < 3 * SECOND);
+        }
+        assert!(received_count(&cluster).await - before <= 10.0, "the client tells its time once a minute");
+    });
+}
+
+#[test]
+fn a_heartbeat_that_arrives_late_does_not_make_a_cache_look_current() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let cache = cluster.client("a").cache("k").max_stale(Duration::MAX).open().await.unwrap();
+        sleep(5 * SECOND).await;
+        cluster.delay("a", 2 * SECOND);
+        sleep(5 * SECOND).await;
+        for _ in 0..50 {
+            sleep(SECOND / 10).await;
+            assert!(cache.get("k").await.unwrap().age >= 2 * SECOND);
+        }
+    });
+}
+
+#[test]
+fn a_member_without_a_quorum_confirms_nothing() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let leader = cluster.leader().await;
+        let client = cluster.client_with("a", &[leader], tenure_client::Options::default());
+        let cache = client.cache("k").max_stale(Duration::MAX).open().await.unwrap();
+        sleep(5 * SECOND).await;
+        cluster.followers().await.into_iter().for_each(|follower| cluster.partition_from(leader, follower));
+        for seconds in 1..10 {
+            sleep(SECOND).await;
+            assert!(cache.get("k").await.unwrap().age >= seconds * SECOND);
+        }
+    });
+}
+
+#[test]
+fn a_quiet_watch_resumes_after_a_compaction() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let mut watcher = cluster.client("a").watch(Watch::key("quiet")).await.unwrap();
+        let reader = tokio::spawn(async move { while watcher.next().await.is_ok() {} });
+        cluster.admin().put(Put::new("other", "")).await.unwrap();
+        let revision = cluster.admin().put(Put::new("other", "")).await.unwrap().header.unwrap().revision;
+        sleep(3 * SECOND).await;
+        cluster.admin().compact(revision, false).await.unwrap();
+        cluster.disconnect("a");
+        sleep(SECOND).await;
+        eventually("it has resumed", async || cluster.stream_count("a", "Watch") == 1).await;
+        assert!(!reader.is_finished());
+    });
+}
+
+#[test]
+fn waiters_for_a_lock_send_only_renewals() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        let holder = cluster.client("a").session("holder").open().await.unwrap();
+        let _lock = holder.lock("db").acquire().await.unwrap();
+        let waiter = cluster.client("b").session("waiter").open().await.unwrap();
+        let _waiting = tokio::spawn(async move { waiter.lock("db").acquire().await });
+        sleep(5 * SECOND).await;
+        let before = received_count(&cluster).await;
+        sleep(20 * SECOND).await;
+        assert!(received_count(&cluster).await - before <= 2.0 * 8.0);
+    });
+}
