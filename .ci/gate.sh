@@ -32,7 +32,7 @@ stage_lint() {
 	git ls-files -z '*.sh' '.ci/*' deploy/debian/{postinst,prerm,postrm} | xargs -0 shellcheck --severity warning
 	python="$(scripts/install.sh pip compat/programs/requirements.txt)"
 	(cd compat/programs && "$python/mypy")
-	"$python/mypy" --strict --cache-dir=/dev/null scripts/sizing.py
+	"$python/mypy" --strict --cache-dir=/dev/null scripts/sizing.py scripts/fleet.py
 	python="$(scripts/install.sh pip clients/python/requirements.txt)"
 	git ls-files -z '*.py' | xargs -0 "$python/ruff" check --quiet --no-cache --isolated --target-version py315 --select F
 	"$python/ruff" check --quiet --no-cache compat/programs

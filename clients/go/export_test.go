@@ -32,3 +32,6 @@ func EntryGroupCount(s *Session, name string) int {
 	defer l.entryOrder.mu.Unlock()
 	return l.entryOrder.groups.Len()
 }
+
+// MoveTo does at once what a client does after about a minute.
+var MoveTo = (*Client).moveTo

@@ -66,6 +66,8 @@ def test_a_cache_is_loaded_again_if_all_its_streams_are_silent(server, wiretap):
 def test_a_stream_that_only_answers_pings_stays_open(client, wiretap, hasty_streams, monkeypatch):
     for module in "_watch", "_net.watch_stream":
         monkeypatch.setattr(f"tenure.{module}.RESPONSE_TIMEOUT", TIMEOUT)
+    # As with etcd, the stream gets no heartbeats.
+    monkeypatch.setattr("tenure._net.watch_stream.WatchStream._send", lambda self, request: self.stream.send(request))
     with client.watch("k", start_revision=client.put("other", "v") + 1) as watch:
         until(lambda: wiretap.ping_count() > 2)
         assert client.put("k", "v") == next(watch).kv.mod_revision

@@ -31,7 +31,8 @@ use crate::atomic_file;
 
 const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(2));
 
-/// A watch is silent if its member is cut off, or if the data was replaced by an older copy. So a set without changes is compared this often.
+/// A watch is silent if its member is cut off, or if the data was replaced by an older copy. So a set without changes is compared this often,
+/// unless heartbeats arrive. A stream cannot outlast the data, and a silent one is given up sooner than this.
 const CHECK_PAUSE: Duration = Duration::from_secs(10);
 
 /// Follows a set until it is dropped.
@@ -332,7 +333,7 @@ impl Follower {
             let client = self.set.client.clone();
             let check = async {
                 sleep(CHECK_PAUSE).await;
-                complete.is_current(&client).await
+                if client.heartbeat().is_some() { Ok(true) } else { complete.is_current(&client).await }
             };
             tokio::select! {
                 changed = self.changed_after(read_revision) => {
@@ -374,9 +375,16 @@ impl Follower {
             let revision = found.header.unwrap_or_default().revision;
             self.names.truncate(1);
             self.watches = self.watch(revision + 1).await?;
-            self.confirmed_at = SystemTime::now();
-            self.publish(Latest::missing(revision)).await;
-            timeout(CHECK_PAUSE, self.changed_after(revision)).await.ok().transpose()?;
+            loop {
+                self.confirmed_at = SystemTime::now();
+                self.publish(Latest::missing(revision)).await;
+                let news = timeout(CHECK_PAUSE, self.changed_after(revision)).await.ok().transpose()?;
+                let is_confirmed =
+                    self.set.client.heartbeat().is_some() && self.latest.borrow().behind.is_none();
+                if news.is_some() || !is_confirmed {
+                    break;
+                }
+            }
         }
         self.watches.clear();
         Ok(())
@@ -385,7 +393,7 @@ impl Follower {
     /// Saves a new version before the program sees it, so that the program never restarts with an older one.
     async fn publish(&self, latest: Latest) {
         let old = self.latest.borrow().clone();
-        // A missing set is read at each check, and only the first of these reads is news.
+        // A missing set is published at each check, and only the first time is news.
         let is_still_missing = old.revision != 0 && old.mod_revision == 0 && latest.mod_revision == 0;
         let is_other_read = (old.revision, old.mod_revision) != (latest.revision, latest.mod_revision);
         let is_new = old.behind.is_some()

@@ -68,7 +68,7 @@ fn a_fleet_shows_every_change_and_leaves_nothing_behind() {
         assert_eq!(figures[name], expected, "{name} in {figures}");
     }
     assert_eq!(leases(&cluster), [""; 0]);
-    assert_eq!(cluster.admin().done(&["kv", "ls", "/", "-o", "name"]), "");
+    assert_eq!(cluster.admin().done(&["get", "/", "--prefix", "-o", "name"]), "");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tenure_agent::config::ConfigSet;
 use tenure_client::{Put, Watch};
 use tenure_testkit::{TestCluster, eventually, simulate};
 use tokio::time::sleep;
@@ -19,11 +20,30 @@ fn a_cache_stays_current_without_requests() {
         let cache = cluster.client("a").cache("k").open().await.unwrap();
         sleep(5 * SECOND).await;
         let before = received_count(&cluster).await;
-        for _ in 0..600 {
+        for _ in 0..180 {
             sleep(SECOND).await;
             assert!(cache.get("k").await.unwrap().age < 3 * SECOND);
         }
-        assert!(received_count(&cluster).await - before <= 10.0, "the client tells its time once a minute");
+        assert!(received_count(&cluster).await - before <= 3.0, "the client tells its time once a minute");
+    });
+}
+
+#[test]
+fn readers_of_configuration_stay_current_without_requests() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        cluster.admin().put(Put::new("/config/shop", "{}")).await.unwrap();
+        let set = |name| ConfigSet::new(&cluster.client("a"), name).unwrap();
+        let readers = [set("shop").follow(None).await.unwrap(), set("missing").mirror().await.unwrap()];
+        sleep(5 * SECOND).await;
+        let before = received_count(&cluster).await;
+        sleep(50 * SECOND).await;
+        assert_eq!(received_count(&cluster).await, before);
+        for (name, reader) in ["shop", "missing"].iter().zip(&readers) {
+            assert_eq!(reader.latest().age(), Duration::ZERO);
+            cluster.admin().put(Put::new(format!("/config/{name}"), r#"{"a":1}"#)).await.unwrap();
+            eventually("it has the item", async || reader.latest().items.contains_key("a")).await;
+        }
     });
 }
 

@@ -137,8 +137,11 @@ class WatchStream:
                 self._ping()
         elif not self._unconfirmed and now() >= self.stream.call.heard_at + QUIET_MAX:
             self._suspect()
-        elif self._want_progress and now() > max(self._asked_at + PROGRESS_INTERVAL, self._heartbeat_at + HEARTBEAT_OVERDUE):
+        elif self._want_progress and now() > self._progress_due():
             self._request_progress()
+
+    def _progress_due(self) -> float:
+        return max(self._asked_at + PROGRESS_INTERVAL, self._heartbeat_at + HEARTBEAT_OVERDUE)
 
     def _receive(self, response: etcd.WatchResponse | TenureError) -> None:
         self._suspected_at = None

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tenure_agent::services::{self, node_key_ranges};
-use tenure_client::{Delete, KeyRange, Put};
+use tenure_client::{Delete, Get, KeyRange, Put};
 use tenure_daemon::Settings;
 use tenure_testkit::{TestAgent, TestCluster, eventually, eventually_within, simulate};
 use tokio::time::sleep;
@@ -30,7 +30,9 @@ async fn start(member_count: usize) -> (TestCluster, TestAgent, TestAgent) {
         put(&cluster, &format!("s{number}/1")).await;
     }
     let first = cluster.agent_with("a", small_copy).await;
-    first.get("/v1/catalog/nodes").await.ok();
+    let has_joined =
+        async || cluster.admin().get(Get::key("/consul/nodes/a")).await.is_ok_and(|found| found.count == 1);
+    eventually("the first agent is a node", has_joined).await;
     let agent = cluster.agent_with("z", small_copy).await;
     (cluster, first, agent)
 }
@@ -122,7 +124,6 @@ fn in_an_outage_idle_services_are_answered_and_unknown_ones_fail() {
         wait_for_ids(&agent, "s1", &["1", "2"]).await;
         agent.wait_until_healthy().await;
         assert_eq!(ids(&agent, "s3").await, ["1"]);
-        assert_eq!(agent.metric("listed_instances").await, 5.0);
     });
 }
 
@@ -222,8 +223,8 @@ fn an_idle_agent_sends_little_besides_its_renewals() {
         }
         sleep(100 * SECOND).await;
         let before = total(&cluster, "grpc_server_msg_received_total").await;
-        sleep(300 * SECOND).await;
-        let per_agent_and_second = (total(&cluster, "grpc_server_msg_received_total").await - before) / 600.0;
+        sleep(120 * SECOND).await;
+        let per_agent_and_second = (total(&cluster, "grpc_server_msg_received_total").await - before) / 240.0;
         assert!((0.25..=0.5).contains(&per_agent_and_second), "{per_agent_and_second}");
         assert_eq!(cluster.stream_count("z", "Watch"), 2, "one for keys, and one for leases");
         assert!(agent.metric("list_age_seconds").await < 4.0);

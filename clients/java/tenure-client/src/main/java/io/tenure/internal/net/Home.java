@@ -3,6 +3,7 @@ package io.tenure.internal.net;
 import static io.tenure.internal.runtime.Clock.SECOND;
 
 import io.tenure.internal.runtime.Clock;
+import io.tenure.internal.runtime.Futures;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Supplier;
@@ -42,15 +43,16 @@ final class Home {
     }
 
     /** Stays while the program watches leases, because such a watch misses changes when it moves. */
-    void moveTo(Member target) {
+    CompletableFuture<Void> moveTo(Member target) {
         Member current = members.current();
-        if (!current.equals(target)) {
-            clusterAt(target).thenAcceptBoth(clusterAt(current), (other, own) -> {
-                if (other.equals(own) && members.followers.stream().allMatch(Members.Follower::movesWithoutLoss)) {
-                    members.move(current, target);
-                }
-            });
+        if (current.equals(target)) {
+            return Futures.done();
         }
+        return clusterAt(target).thenAcceptBoth(clusterAt(current), (other, own) -> {
+            if (other.equals(own) && members.followers.stream().allMatch(Members.Follower::movesWithoutLoss)) {
+                members.move(current, target);
+            }
+        });
     }
 
     /** Fails unless the member soon answers a linearizable read. */

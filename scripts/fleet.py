@@ -1,0 +1,238 @@
+#!/usr/bin/env python3
+"""Measures a fleet of agents on three new members on this machine. Needs Linux, and free ports from 20000 to 23000 on loopback.
+
+bench runs `tenure bench fleet`, and passes further arguments to it. With --fault, it kills the leader or restarts all members while the
+instances change. The highest latency is then the time until all agents were current again.
+
+real starts each agent as a process. It registers 17 instances, and has a blocking query for each of 20 services. If CONSUL_BIN is set,
+the same follows with three Consul servers and Consul's agents. The CPU time of servers without agents is subtracted.
+
+TENURE_BIN chooses the program. The default is the release build.
+"""
+
+import base64
+import contextlib
+import json
+import os
+import resource
+import signal
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from argparse import ArgumentParser, RawDescriptionHelpFormatter
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+TENURE = os.environ.get("TENURE_BIN", str(Path(__file__).parent.parent / "target/release/tenure"))
+MEMBERS = range(3)
+ENDPOINTS = ",".join(f"127.0.0.1:{20000 + member}" for member in MEMBERS)
+OWN_COUNT, USED_COUNT = 17, 20
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+type Process = subprocess.Popen[bytes]
+
+
+class Processes(contextlib.ExitStack):
+    """Kills its processes at the end, and then deletes their folder."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+
+    def start(self, name: str, *command: object) -> Process:
+        with (self.folder / f"{name}.log").open("a") as log:
+            process = subprocess.Popen([str(word) for word in command], cwd=self.folder, stdout=log, stderr=log)
+        self.callback(process.wait)
+        self.callback(process.kill)
+        return process
+
+
+def call(port: int, path: str, body: object = None) -> Any:
+    data = None if body is None else json.dumps(body).encode()
+    return json.load(OPENER.open(f"http://127.0.0.1:{port}{path}", data, timeout=30))
+
+
+def wait_until(is_done: Callable[[], object]) -> None:
+    end = time.monotonic() + 120
+    while time.monotonic() < end:
+        with contextlib.suppress(OSError):
+            if is_done():
+                return
+        time.sleep(0.2)
+    sys.exit("a process did not get ready within 2 minutes")
+
+
+def start_member(processes: Processes, member: int) -> Process:
+    peers = [f"http://127.0.0.1:{20010 + one}" for one in MEMBERS]
+    return processes.start(
+        f"m{member}", TENURE, "serve", f"--name=m{member}", f"--listen-client-urls=http://127.0.0.1:{20000 + member}",
+        f"--listen-peer-urls={peers[member]}", f"--initial-advertise-peer-urls={peers[member]}",
+        "--initial-cluster=" + ",".join(f"m{one}={peers[one]}" for one in MEMBERS),
+    )
+
+
+def start_members(processes: Processes) -> list[Process]:
+    members = [start_member(processes, member) for member in MEMBERS]
+    wait_until(lambda: all(call(20000 + member, "/health") for member in MEMBERS))
+    return members
+
+
+def bench(fault: str | None, arguments: list[str]) -> int:
+    with Processes() as processes:
+        members = start_members(processes)
+        command = [TENURE, "bench", "fleet", f"--endpoints={ENDPOINTS}", *arguments]
+        # The benchmark shows its phases only on a terminal.
+        screen, terminal = os.openpty()
+        with subprocess.Popen(command, stderr=terminal) as run, contextlib.suppress(OSError):
+            os.close(terminal)
+            while progress := os.read(screen, 4096):
+                os.write(sys.stderr.fileno(), progress)
+                if fault and b"changing instances" in progress:
+                    time.sleep(2)
+                    cause(fault, processes, members)
+                    fault = None
+        return run.returncode
+
+
+def cause(fault: str, processes: Processes, members: list[Process]) -> None:
+    if fault == "kill":
+        statuses = [call(20000 + member, "/v3/maintenance/status", {}) for member in MEMBERS]
+        members[[one["header"]["member_id"] for one in statuses].index(statuses[0]["leader"])].kill()
+        return
+    for process in members:
+        process.send_signal(signal.SIGTERM)
+    for member, process in enumerate(members):
+        process.wait()
+        start_member(processes, member)
+
+
+def cpu_share(servers: list[Process], seconds: float) -> float:
+    """The part of a core that these processes use, from the exact times of their threads."""
+
+    def times() -> dict[Path, int]:
+        files = [file for one in servers for file in Path(f"/proc/{one.pid}/task").glob("*/schedstat")]
+        return {file: int(file.read_text().split()[0]) for file in files}
+
+    before = times()
+    time.sleep(seconds)
+    return sum(ns - before.get(file, 0) for file, ns in times().items()) / 1e9 / seconds
+
+
+def memory_mib(agents: list[Process], field: str) -> float:
+    lines = [line.split() for one in agents for line in Path(f"/proc/{one.pid}/status").read_text().splitlines()]
+    return statistics.median(int(words[1]) for words in lines if words[0] == f"{field}:") / 1024
+
+
+def received_count() -> float:
+    pages = [OPENER.open(f"http://127.0.0.1:{20000 + member}/metrics").read().decode() for member in MEMBERS]
+    lines = [line for page in pages for line in page.splitlines() if line.startswith("grpc_server_msg_received_total")]
+    return sum(float(line.split()[-1]) for line in lines)
+
+
+def service_files(processes: Processes, agent_count: int) -> Iterator[tuple[int, Path]]:
+    """The services `s0` and up get 34 instances each."""
+    for agent in range(agent_count):
+        names = [f"s{(agent * OWN_COUNT + at) % max(agent_count // 2, USED_COUNT)}" for at in range(OWN_COUNT)]
+        file = processes.folder / f"a{agent}.json"
+        file.write_text(json.dumps({"services": [{"name": name, "port": 8080} for name in names]}))
+        yield agent, file
+
+
+def block_queries(processes: Processes, agent_count: int) -> None:
+    for agent in range(agent_count):
+        for at in range(USED_COUNT):
+            path = f"/v1/health/service/s{(agent + at) % max(agent_count // 2, USED_COUNT)}"
+            index = OPENER.open(f"http://127.0.0.1:{21000 + agent}{path}").headers["X-Consul-Index"]
+            connection = processes.enter_context(socket.create_connection(("127.0.0.1", 21000 + agent)))
+            connection.sendall(f"GET {path}?index={index}&wait=10m HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+
+
+def fill_catalog(instance_count: int) -> None:
+    value = base64.b64encode(b'{"address":"10.0.0.1","port":8080,"tags":["v1","prod"]}').decode()
+    for first in range(0, instance_count, 100):
+        keys = [f"/services/other-{number // 34}/{number}" for number in range(first, first + 100)]
+        puts = [{"request_put": {"key": base64.b64encode(key.encode()).decode(), "value": value}} for key in keys]
+        call(20000, "/v3/kv/txn", {"success": puts})
+
+
+def measure(name: str, servers: list[Process], start_agents: Callable[[], list[Process]], seconds: float) -> None:
+    time.sleep(10)
+    base = cpu_share(servers, seconds / 3)
+    agents = start_agents()
+    time.sleep(20)
+    before = received_count() if name == "Tenure" else None
+    share = cpu_share(servers, seconds)
+    print(f"{name}: servers without agents, % of a core: {100 * base:.2f}")
+    print(f"{name}: server CPU per idle agent, µs/s: {1e6 * (share - base) / len(agents):.0f}")
+    if before is not None:
+        print(f"{name}: requests of an idle agent, 1/s: {(received_count() - before) / seconds / len(agents):.2f}")
+    print(f"{name}: CPU of an idle agent, µs/s: {1e6 * cpu_share(agents, seconds / 6) / len(agents):.0f}")
+    print(f"{name}: median agent, MiB: {memory_mib(agents, 'RssAnon'):.1f} private, {memory_mib(agents, 'VmRSS'):.1f} resident")
+
+
+def run_agents(processes: Processes, count: int, command: Callable[[int, Path], list[object]]) -> list[Process]:
+    agents = []
+    for agent, file in service_files(processes, count):
+        agents.append(processes.start(f"a{agent}", *command(agent, file)))
+        wait_until(lambda: call(21000 + agent, "/v1/status/leader"))
+    time.sleep(10)
+    block_queries(processes, count)
+    return agents
+
+
+def real_tenure(count: int, instance_count: int, seconds: float) -> None:
+    def command(agent: int, file: Path) -> list[object]:
+        return [
+            TENURE, "agent", f"--endpoints={ENDPOINTS}", f"--node=a{agent:03}", f"--state-dir=a{agent}",
+            f"--listen={21000 + agent}", "--dns=off", "--services", file,
+        ]
+
+    with Processes() as processes:
+        members = start_members(processes)
+        fill_catalog(instance_count)
+        measure("Tenure", members, lambda: run_agents(processes, count, command), seconds)
+
+
+def real_consul(consul: str, count: int, seconds: float) -> None:
+    def command(number: int, *flags: object) -> list[object]:
+        return [
+            consul, "agent", f"-node=n{number}", f"-data-dir=n{number}", "-bind=127.0.0.1", f"-http-port={21000 + number}",
+            f"-serf-lan-port={22000 + number}", "-serf-wan-port=-1", "-dns-port=-1", "-retry-join=127.0.0.1:22990",
+            "-retry-interval=1s", "-log-level=warn", "-hcl=disable_update_check = true", "-disable-host-node-id", *flags,
+        ]
+
+    with Processes() as processes:
+        flags = [("-server", "-bootstrap-expect=3", f"-server-port={20010 + one}") for one in MEMBERS]
+        servers = [processes.start(f"s{one}", *command(990 + one, *flags[one])) for one in MEMBERS]
+        wait_until(lambda: call(21990, "/v1/status/leader"))
+        agents = lambda: run_agents(processes, count, lambda agent, file: command(agent, "-config-file", file))
+        measure("Consul", servers, agents, seconds)
+
+
+def main() -> int:
+    parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
+    modes = parser.add_subparsers(dest="mode", required=True)
+    modes.add_parser("bench").add_argument("--fault", choices=["kill", "restart"])
+    real = modes.add_parser("real")
+    real.add_argument("--agents", type=int, default=100, choices=range(1, 991), metavar="N")
+    real.add_argument("--instances", type=int, default=170_000, help="further instances in Tenure's catalog")
+    real.add_argument("--seconds", type=float, default=60, help="how long the CPU time is measured")
+    options, rest = parser.parse_known_args()
+    _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    if options.mode == "bench":
+        return bench(options.fault, rest)
+    parser.parse_args()
+    real_tenure(options.agents, options.instances, options.seconds)
+    if consul := os.environ.get("CONSUL_BIN"):
+        real_consul(consul, options.agents, options.seconds)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
