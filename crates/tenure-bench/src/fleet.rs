@@ -3,10 +3,10 @@
 mod deliveries;
 
 use std::{
-    cell::RefCell,
     path::Path,
     process,
     rc::Rc,
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -15,7 +15,11 @@ use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use serde_json::json;
 use tenure_client::{Client, Get, Options, Put, Txn, clients::ListClientsRequest};
 use tenure_daemon::{Agent, Settings};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    runtime::{Handle, Runtime},
+    task::JoinSet,
+    time::sleep,
+};
 
 use self::deliveries::Deliveries;
 use crate::{
@@ -24,7 +28,7 @@ use crate::{
 };
 
 /// So many agents start, read their services, or stop at the same time.
-const CONCURRENT_AGENTS: usize = 16;
+const CONCURRENT_AGENTS: usize = 32;
 
 /// The default of `--max-txn-ops`.
 const PUTS_PER_TXN: usize = 128;
@@ -42,10 +46,30 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(15);
 /// The longest time for which a member counts requests in one call.
 const WINDOW_MAX: Duration = Duration::from_secs(10);
 
+#[derive(Clone, Default)]
+struct SharedDeliveries(Arc<Mutex<Deliveries>>);
+
+impl SharedDeliveries {
+    fn lock(&self) -> MutexGuard<'_, Deliveries> {
+        self.0.lock().expect("nothing panics while it is locked")
+    }
+}
+
+/// The threads of the agents, one for each core. Unlike a plain runtime, it can be dropped in a task.
+struct Threads(Option<Runtime>);
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
 /// The names and keys of one run.
 struct Layout<'a> {
     bench: &'a args::Fleet,
     prefix: String,
+    /// Where the agents run.
+    runtime: Handle,
 }
 
 impl Layout<'_> {
@@ -90,7 +114,9 @@ pub async fn run(bench: &args::Fleet, targets: &[Rc<Target>], progress: &Progres
 }
 
 async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> Result<Figures> {
-    let layout = Layout { bench, prefix: target.name_prefix() };
+    let runtime = Runtime::new()?;
+    let layout = Layout { bench, prefix: target.name_prefix(), runtime: runtime.handle().clone() };
+    let _threads = Threads(Some(runtime));
     let client = target.cluster_client(0)?;
     progress.say(format!("writing {} instances", layout.plain_count()));
     for instances in Vec::from_iter(0..layout.plain_count()).chunks(PUTS_PER_TXN) {
@@ -104,13 +130,13 @@ async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> R
     let agents: Vec<_> =
         stream::iter(starts).buffered(CONCURRENT_AGENTS).inspect(|_| progress.add(1)).try_collect().await?;
     progress.say("reading the services".to_owned());
-    let deliveries = Rc::new(RefCell::new(Deliveries::default()));
+    let deliveries = SharedDeliveries::default();
     let mut queries = JoinSet::new();
     for (first, some) in (0..).step_by(CONCURRENT_AGENTS).zip(agents.chunks(CONCURRENT_AGENTS)) {
         for (number, agent) in (first..).zip(some) {
             follow(&layout, number, agent, &deliveries, &mut queries);
         }
-        wait_until("the agents have read their services", || deliveries.borrow().are_all_followed()).await?;
+        wait_until("the agents have read their services", || deliveries.lock().are_all_followed()).await?;
         progress.add(some.len() as u64);
     }
     let mut figures = Figures::new();
@@ -132,8 +158,8 @@ async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> R
     let started_at = client.get(Get::prefix(format!("/services/{}", layout.prefix)).count_only()).await?;
     figures.set("errors", change(&layout, &client, &deliveries, progress).await as f64);
     // Those that never arrive count as missed.
-    let _ = wait_until("all changes have arrived", || deliveries.borrow().missing_count() == 0).await;
-    deliveries.borrow().report(&mut figures);
+    let _ = wait_until("all changes have arrived", || deliveries.lock().missing_count() == 0).await;
+    deliveries.lock().report(&mut figures);
     figures.set(
         "lost",
         lost_count(&layout, &client, started_at.header.unwrap_or_default().revision).await? as f64,
@@ -165,8 +191,8 @@ async fn start(layout: &Layout<'_>, number: u32, client: &Client, folder: &Path)
     settings.saves_copy = false;
     // The leases must not outlast the run for days.
     settings.grace = WAIT_MAX;
-    let agent =
-        Agent::start(client.with_request_timeout(Options::default().request_timeout), settings).await?;
+    let client = client.with_request_timeout(Options::default().request_timeout);
+    let agent = layout.runtime.spawn(Agent::start(client, settings)).await??;
     wait_until("an agent has registered its instances", || agent.has_registered_all()).await?;
     Ok(agent)
 }
@@ -175,14 +201,14 @@ fn follow(
     layout: &Layout<'_>,
     number: u32,
     agent: &Agent,
-    deliveries: &Rc<RefCell<Deliveries>>,
+    deliveries: &SharedDeliveries,
     queries: &mut JoinSet<()>,
 ) {
     for service in layout.used_by(number) {
-        let follower = deliveries.borrow_mut().add_follower(service);
-        let deliveries = Rc::clone(deliveries);
-        let note = move |revision| deliveries.borrow_mut().note_answer(follower, revision, clock::now_ns());
-        queries.spawn_local(agent.follow_service(layout.service(service), note));
+        let follower = deliveries.lock().add_follower(service);
+        let deliveries = deliveries.clone();
+        let note = move |revision| deliveries.lock().note_answer(follower, revision, clock::now_ns());
+        queries.spawn_on(agent.follow_service(layout.service(service), note), &layout.runtime);
     }
 }
 
@@ -223,7 +249,7 @@ async fn measure_idle(bench: &args::Fleet, target: &Target, figures: &mut Figure
 async fn change(
     layout: &Layout<'_>,
     client: &Client,
-    deliveries: &RefCell<Deliveries>,
+    deliveries: &SharedDeliveries,
     progress: &Progress,
 ) -> usize {
     let args::Fleet { rate, duration, services, .. } = *layout.bench;
@@ -237,7 +263,7 @@ async fn change(
         let service = (number % u64::from(services)) as u32;
         let sent_ns = clock::now_ns();
         let revision = client.put(layout.put(service, number + 1)).await.ok()?.header?.revision;
-        deliveries.borrow_mut().note_change(service, revision, sent_ns);
+        deliveries.lock().note_change(service, revision, sent_ns);
         progress.add(1);
         Some(())
     };

@@ -94,13 +94,14 @@ impl Agent {
         settings.xds = xds.as_ref().map(|port| port.address);
         let context = Arc::new(Context::new(client, settings, state_dir, tokens, certificate).await?);
         let mut tasks = JoinSet::new();
-        // The instances may wait for the node's name.
+        // The instances may wait for the node's name, and the node waits for the size of the catalog.
+        tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.nodes).run());
         context.local.start().await?;
         let was_cut_off = tasks::own_instances::resume(&context);
         let saved_copy = Arc::new(SavedCopy::open(Arc::clone(&context)).await);
+        context.catalog.allow_reading();
 
-        tasks.spawn(Arc::clone(&context.catalog).follow_all());
         tasks.spawn(Arc::clone(&context.catalog).keep_dropping_responses());
         tasks.spawn(Arc::clone(&context.catalog).keep_dropping_idle());
         tasks.spawn(Arc::clone(&context.leader_poll).run());

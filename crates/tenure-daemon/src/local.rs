@@ -25,7 +25,7 @@ mod table;
 use std::{
     hash::{BuildHasher, RandomState},
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
     time::Duration,
 };
 
@@ -76,6 +76,8 @@ const ID_MUTEX_COUNT: u64 = 256;
 pub(super) struct Local {
     pub(super) node: Node,
     pub(super) admission: Admission,
+    /// When to search for the instances of an earlier agent: at once if it is not set, and never if it is `None`.
+    search_delay: OnceLock<Option<Duration>>,
     client: Client,
     services: Services,
     dir: Arc<StateDir>,
@@ -112,6 +114,7 @@ impl Local {
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
             admission: Admission::new(&services),
+            search_delay: OnceLock::new(),
             client: client.clone(),
             services,
             dir: Arc::new(dir),

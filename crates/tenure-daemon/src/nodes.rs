@@ -328,6 +328,9 @@ impl Nodes {
         self.catalog.until_counted().await?;
         let copy = self.read(self.catalog.is_partial()).await?;
         let has_records = !*self.lacks_records.borrow();
+        if self.catalog.is_partial() {
+            self.local.postpone_search(!has_records || self.member(&self.local.node.name).is_some());
+        }
         self.loss.send_replace(None);
         tokio::select! {
             Err(problem) = self.keep_following(copy) => Err(problem),

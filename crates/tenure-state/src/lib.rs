@@ -259,8 +259,16 @@ impl State {
 
     /// The first revision from `from` on that has changed a key in `range`, or else the one after the current revision. `None` if the range
     /// has had more than `keys_max` keys since then. `from` must not be below the compact revision.
-    pub fn next_change(&self, range: &KeyRange, from: Revision, keys_max: usize) -> Option<Revision> {
-        self.mvcc.next_change(range, from, keys_max)
+    ///
+    /// It passes over unwanted changes, but only a few for each key.
+    pub fn next_change(
+        &self,
+        range: &KeyRange,
+        from: Revision,
+        keys_max: usize,
+        is_wanted: impl Fn(&Record) -> bool,
+    ) -> Option<Revision> {
+        self.mvcc.next_change(range, from, keys_max, is_wanted)
     }
 
     /// Whether an entry is unfinished. The state has no digest and no fingerprint then.

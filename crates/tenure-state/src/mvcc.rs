@@ -311,10 +311,18 @@ impl Mvcc {
         Ok(self.history.from(from).take_while(|record| record.at.main <= self.revision))
     }
 
-    pub fn next_change(&self, range: &KeyRange, from: Revision, keys_max: usize) -> Option<Revision> {
+    pub fn next_change(
+        &self,
+        range: &KeyRange,
+        from: Revision,
+        keys_max: usize,
+        is_wanted: impl Fn(&Record) -> bool,
+    ) -> Option<Revision> {
+        const PASSED_MAX: usize = 16;
         let mut keys = self.index.walk(range, None, from.before()).keys();
         let changes = keys.by_ref().take(keys_max).filter_map(|Key { versions, .. }| {
-            versions.get(versions.partition_point(|record| record.at.main < from))
+            let later = &versions[versions.partition_point(|record| record.at.main < from)..];
+            later.iter().take(PASSED_MAX).find(|record| is_wanted(record)).or(later.get(PASSED_MAX))
         });
         let first = changes.map(|record| record.at.main).fold(self.revision.next(), Revision::min);
         keys.next().is_none().then_some(first)

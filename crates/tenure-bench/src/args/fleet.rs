@@ -13,7 +13,7 @@ use super::Shared;
 /// blocking query does. First they are idle for --duration, and then instances change for the same time. The latency is from the start of
 /// a change until an agent shows it. To measure a failover, stop a member while the instances change.
 ///
-/// All agents share one thread, so the latency includes their waits for each other.
+/// All agents share the cores of this machine, so the latency includes their waits for each other.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

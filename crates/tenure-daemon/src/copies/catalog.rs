@@ -21,7 +21,7 @@ use std::{
 use tenure_agent::services::{Change, Instance, Services};
 use tenure_client::RetryPause;
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Notify, SetOnce, watch},
     time::{Instant, sleep, timeout},
 };
 
@@ -65,6 +65,8 @@ pub(crate) struct Catalog {
     /// See [`Settings::whole_copy_max`](crate::Settings::whole_copy_max).
     whole_copy_max: usize,
     demand: watch::Sender<Demand>,
+    /// Set once the agent has resumed its own and its unconfirmed instances, which the first read must find.
+    may_read: SetOnce<()>,
     singles: Mutex<Singles>,
     /// The part of the list that comes from the saved copy.
     saved: Mutex<Coverage>,
@@ -98,6 +100,7 @@ impl Catalog {
             extent: watch::Sender::default(),
             whole_copy_max,
             demand: watch::Sender::default(),
+            may_read: SetOnce::new(),
             singles: Mutex::default(),
             saved: Mutex::default(),
             started_at: watch::Sender::new(None),
@@ -206,7 +209,7 @@ impl Catalog {
             Some(Ok(confirmed_at)) => is_old(&confirmed_at),
             _ if self.follows_singles() => {
                 let has_old_saved = self.saved().values().any(is_old);
-                has_old_saved || self.singles().dates().any(|(_, confirmed_at)| is_old(&confirmed_at))
+                has_old_saved || self.singles().has_outdated()
             }
             _ => self.started_at.borrow().is_some(),
         }

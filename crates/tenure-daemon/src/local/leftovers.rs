@@ -3,24 +3,39 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use tenure_client::ClientError;
+use tenure_client::{ClientError, RetryPause};
 use tokio::time::sleep;
 
 use super::Local;
 use crate::records::node_leases;
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: RetryPause = RetryPause::new(POLL_EVERY, Duration::from_secs(60));
+
+/// The search reads all leases. So in a large cluster, agents that start together spread their searches over this time.
+const DELAY_MAX: Duration = Duration::from_secs(600);
 
 impl Local {
+    /// Call it before the admission, if the cluster is large. A new node needs no search.
+    pub(crate) fn postpone_search(&self, is_known_node: bool) {
+        let _ = self.search_delay.set(is_known_node.then(|| DELAY_MAX.mul_f64(rand::random())));
+    }
+
     /// Runs once after the start, until all leases of the node's instances belong to this agent.
     pub(crate) async fn remove_leftovers(self: Arc<Self>) {
         self.admission.until_granted().await;
+        match self.search_delay.get() {
+            Some(None) => return,
+            Some(Some(delay)) => sleep(*delay).await,
+            None => {}
+        }
+        let mut pause = RETRY_PAUSE;
         while let Err(error) = self.try_removing_leftovers().await {
             if !error.is_passing() {
                 tracing::warn!(%error, "cannot remove the instances of an earlier agent");
                 return;
             }
-            sleep(POLL_EVERY).await;
+            pause.wait().await;
         }
     }
 

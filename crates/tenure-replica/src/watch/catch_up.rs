@@ -14,6 +14,9 @@ use crate::ids::StreamId;
 /// Looking at this many keys costs less than reading a part of history.
 const SKIP_KEYS_MAX: usize = 128;
 
+/// Watchers of only deletions can usually skip all history, so more of them try in one turn. An agent has two for each new service.
+const SKIPPING_WITHOUT_PUTS_MAX: usize = 256;
+
 /// A part of history that is being read. It has whole revisions.
 pub(super) struct Scan {
     from: Revision,
@@ -23,6 +26,8 @@ pub(super) struct Scan {
     next: RevisionAt,
     /// The watchers that it serves, as in [`Hub::behind`].
     served: Vec<(Revision, WatcherKey)>,
+    /// Whether any of them does. If not, puts need no search for their watchers.
+    wants_puts: bool,
     runs: Runs,
 }
 
@@ -57,6 +62,10 @@ impl Hub {
             if effort.is_spent() {
                 self.scan = Some(Scan { next: record.at, ..scan });
                 return;
+            }
+            if !scan.wants_puts && !record.is_tombstone() {
+                effort.spend(1);
+                continue;
             }
             let event = || state.event_of(record);
             let number = self.scan_count;
@@ -95,10 +104,13 @@ impl Hub {
             };
         }
         self.scan_count += 1;
+        let mut wants_puts = false;
         for (_, key) in &served {
-            self.groups[self.watchers[*key].group].scan = self.scan_count;
+            let group = &mut self.groups[self.watchers[*key].group];
+            group.scan = self.scan_count;
+            wants_puts |= group.filter.puts;
         }
-        Some(Scan { from, end, next, served, runs: Runs::new() })
+        Some(Scan { from, end, next, served, wants_puts, runs: Runs::new() })
     }
 
     fn finish_scan(&mut self, scan: Scan, state: &State, out: &mut Outputs) {
@@ -114,8 +126,10 @@ impl Hub {
             }
             let run = runs.get_mut(&self.watchers[key].group);
             let rest = run.and_then(|run| self.send(key, run, Some(self.revision), out));
-            // Only one watcher, so that the turn stays short.
-            let may_skip = place == 0 && rest.is_none() && end <= self.revision;
+            // Only a few watchers, so that the turn stays short.
+            let wants_puts = self.groups[self.watchers[key].group].filter.puts;
+            let skipping_max = if wants_puts { 1 } else { SKIPPING_WITHOUT_PUTS_MAX };
+            let may_skip = place < skipping_max && rest.is_none() && end <= self.revision;
             let end = if may_skip { self.skip(key, end, state) } else { end };
             let watcher = &mut self.watchers[key];
             watcher.next = end;
@@ -134,8 +148,10 @@ impl Hub {
 
     /// Where a watcher continues. If it has few keys, their versions show which revisions it need not read.
     fn skip(&self, key: WatcherKey, from: Revision, state: &State) -> Revision {
-        let range = self.groups[self.watchers[key].group].range();
-        state.next_change(&range, from, SKIP_KEYS_MAX).unwrap_or(from)
+        let group = &self.groups[self.watchers[key].group];
+        state
+            .next_change(&group.range(), from, SKIP_KEYS_MAX, |record| group.filter.admits(record))
+            .unwrap_or(from)
     }
 
     /// Answers the progress request of a stream once all its watchers are synced, so that no event up to the current revision can follow.

@@ -18,7 +18,7 @@ pub(super) struct EventFilter {
 }
 
 impl EventFilter {
-    fn admits(self, record: &Record) -> bool {
+    pub(super) fn admits(self, record: &Record) -> bool {
         if record.is_tombstone() { self.deletes } else { self.puts }
     }
 }

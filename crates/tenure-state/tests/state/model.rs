@@ -493,8 +493,10 @@ fn compare_past(state: &State, model: &Model) {
         for range in ones.take(4).chain([everything(0).range]) {
             let first = expected.iter().find(|event| range.contains(&event.record.key));
             let first = first.map_or(Revision(model.revision() + 1), |event| event.record.at.main);
-            assert_eq!(state.next_change(&range, Revision(revision), usize::MAX), Some(first));
-            assert!(state.next_change(&range, Revision(revision), 1).is_none_or(|found| found == first));
+            assert_eq!(state.next_change(&range, Revision(revision), usize::MAX, |_| true), Some(first));
+            assert!(
+                state.next_change(&range, Revision(revision), 1, |_| true).is_none_or(|found| found == first)
+            );
         }
         compare_pages(state, model, revision, &expected);
     }

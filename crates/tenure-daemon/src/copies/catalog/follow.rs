@@ -18,6 +18,9 @@ use crate::{
 /// How often the date of a copy is updated while it has no changes.
 const AGE_EVERY: Duration = Duration::from_secs(1);
 
+/// The same for a single service that is at most this old, and whose history is known. An agent can follow a thousand of them.
+const IDLE_AGE_EVERY: Duration = Duration::from_secs(3);
+
 impl Catalog {
     /// Passes to `confirm` when the cluster last confirmed the copy. Returns if there is no first copy, or if the user has lost the
     /// permission. An outage keeps the last copy.
@@ -46,13 +49,16 @@ impl Catalog {
         let update = async {
             // It collects changes only while the history is asked, which has a time limit.
             let mut next_batch = Vec::new();
+            let mut is_explained = false;
             loop {
                 let age = follower.age().await;
                 confirmed_at.send_replace(Instant::now() - age);
                 confirm(*confirmed_at.borrow());
                 let mut batch = mem::take(&mut next_batch);
                 if batch.is_empty() {
-                    batch = timeout(AGE_EVERY, self.receive(&mut follower)).await.unwrap_or_default();
+                    let is_idle = service.is_some() && is_explained && age <= IDLE_AGE_EVERY;
+                    let pause = if is_idle { IDLE_AGE_EVERY } else { AGE_EVERY };
+                    batch = timeout(pause, self.receive(&mut follower)).await.unwrap_or_default();
                 }
                 let mut causes = follower.take_causes();
                 let orders = mem::take(&mut causes.orders);
@@ -67,7 +73,9 @@ impl Catalog {
                     () = keep_receiving, if has_preview => {}
                 }
                 let mut list = self.list();
-                list.update(batch, history.explain(&follower), &self.local);
+                let explanation = history.explain(&follower);
+                is_explained = !explanation.positions.is_empty();
+                list.update(batch, explanation, &self.local);
                 list.note_orders(orders);
                 list.trim_preview(service, &next_batch);
                 if list.has_missing() {

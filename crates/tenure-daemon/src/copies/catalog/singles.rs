@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Catalog, Coverage, RETRY_PAUSE, SyncStatus, date_of, spellings};
+use super::{Catalog, Coverage, OUTDATED_AFTER, RETRY_PAUSE, SyncStatus, date_of, spellings};
 use crate::{
     copies::instance::CheckedInstance,
     problem::{Problem, Result},
@@ -39,6 +39,8 @@ const SEARCH_PAUSE_IF_EMPTY: RetryPause = RetryPause::new(Duration::from_secs(2)
 pub(super) struct Singles {
     followed: HashMap<String, Single>,
     dormant: BTreeMap<String, Dormant>,
+    /// No followed service has an earlier date, because dates only grow.
+    oldest: Option<Instant>,
 }
 
 struct Single {
@@ -60,6 +62,15 @@ impl Singles {
 
     pub(super) fn dates(&self) -> impl Iterator<Item = (&String, Instant)> {
         self.followed.iter().filter_map(|(key, single)| Some((key, date_of(&single.status.borrow())?)))
+    }
+
+    /// It is called several times a second, so it looks at the services only if one can be outdated.
+    pub(super) fn has_outdated(&mut self) -> bool {
+        let is_outdated = |confirmed_at: Instant| confirmed_at.elapsed() >= OUTDATED_AFTER;
+        if self.oldest.is_none_or(is_outdated) {
+            self.oldest = self.dates().map(|(_, confirmed_at)| confirmed_at).min();
+        }
+        self.oldest.is_some_and(is_outdated)
     }
 
     /// They still answer, but get no more changes.

@@ -87,6 +87,11 @@ impl Catalog {
         }
     }
 
+    pub(crate) fn allow_reading(&self) {
+        let _ = self.may_read.set(());
+    }
+
+    /// Until [`Catalog::allow_reading`], it only counts the instances.
     pub(crate) async fn follow_all(self: Arc<Self>) {
         let mut pause = RETRY_PAUSE;
         loop {
@@ -121,6 +126,7 @@ impl Catalog {
             if !self.is_partial() {
                 self.extent.send_replace(Extent::Whole);
             }
+            self.may_read.wait().await;
             tokio::select! {
                 problem = self.follow(None, |confirmed_at| self.confirm_all(confirmed_at)) => return Err(problem),
                 () = self.until_too_large() => self.become_partial(),

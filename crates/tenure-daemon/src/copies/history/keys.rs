@@ -21,6 +21,9 @@ const WINDOW: i64 = 25_000;
 /// events every 100 ms, so it gets this time before the first request.
 const PROGRESS_PAUSE: Duration = Duration::from_millis(200);
 
+/// A member answers the first request once the watch has caught up. So frequent repeats would only add to its load.
+const MEMBER_PROGRESS_PAUSE_MAX: Duration = Duration::from_secs(4);
+
 pub(crate) struct KeyHistory {
     state: watch::Sender<State>,
     _task: JoinSet<()>,
@@ -164,7 +167,7 @@ impl Reader {
                 }),
                 None => {
                     watcher.request_progress();
-                    pause = PROGRESS_PAUSE.min(2 * pause);
+                    pause = if may_be_etcd { pause } else { MEMBER_PROGRESS_PAUSE_MAX.min(8 * pause) };
                 }
             }
         }

@@ -210,6 +210,22 @@ fn a_watcher_of_few_keys_skips_the_history_of_others() {
 }
 
 #[test]
+fn watchers_of_deletions_skip_the_puts_of_their_own_keys() {
+    let mut world = World::new(WatchConfig { replay_limit: 1, ..WatchConfig::default() });
+    (0..10).for_each(|_| ["a", "b"].into_iter().for_each(|key| world.put(key)));
+    world.write(&[&[("a", None)]]);
+    (0..10).for_each(|_| world.put("b"));
+    for key in ["a", "b"] {
+        world.create(1, WatchCreate { start: 1, puts: false, ..one(key) });
+    }
+    for _ in 0..2 {
+        world.turn();
+    }
+    assert!(world.hub.behind.is_empty());
+    check(&mut world, &["0 created at 32", "1 created at 32", "0 at 32: -a@22"]);
+}
+
+#[test]
 fn a_batch_that_is_filtered_out_sends_nothing() {
     let mut world = world();
     world.create(1, WatchCreate { puts: false, ..one("a") });

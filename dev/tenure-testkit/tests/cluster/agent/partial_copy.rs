@@ -1,11 +1,13 @@
 //! Agents in a cluster with more instances than `--whole-copy-max`. They follow only the services that callers use.
 
+use std::fs;
+
 use serde_json::{Value, json};
 use tenure_agent::services::{self, node_key_ranges};
 use tenure_client::{Delete, Get, KeyRange, Put};
 use tenure_daemon::Settings;
 use tenure_testkit::{TestAgent, TestCluster, eventually, eventually_within, simulate};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{HOUR, SECOND, ids, register, wait_for_ids, with_ttl};
 
@@ -128,6 +130,24 @@ fn in_an_outage_idle_services_are_answered_and_unknown_ones_fail() {
 }
 
 #[test]
+fn counting_the_catalog_does_not_delay_the_instances_of_a_file() {
+    simulate(async || {
+        let (cluster, _first, _) = start(1).await;
+        fs::write("web.json", r#"{"service": {"name": "web", "port": 80}}"#).unwrap();
+        for (host, whole_copy_max) in [("partial", WHOLE_COPY_MAX), ("whole", 100)] {
+            let began = Instant::now();
+            let with_file = |settings: &mut Settings| {
+                settings.whole_copy_max = whole_copy_max;
+                settings.service_files = vec!["web.json".into()];
+            };
+            let agent = cluster.agent_with(host, with_file).await;
+            assert!(!ids(&agent, "web").await.is_empty());
+            assert!(began.elapsed() < SECOND, "{host}: {:?}", began.elapsed());
+        }
+    });
+}
+
+#[test]
 fn the_case_of_a_name_does_not_matter() {
     simulate(async || {
         let (cluster, _first, agent) = start(1).await;
@@ -227,7 +247,7 @@ fn an_idle_agent_sends_little_besides_its_renewals() {
         let per_agent_and_second = (total(&cluster, "grpc_server_msg_received_total").await - before) / 240.0;
         assert!((0.25..=0.5).contains(&per_agent_and_second), "{per_agent_and_second}");
         assert_eq!(cluster.stream_count("z", "Watch"), 2, "one for keys, and one for leases");
-        assert!(agent.metric("list_age_seconds").await < 4.0);
+        assert!(agent.metric("list_age_seconds").await < 6.0);
     });
 }
 
@@ -254,6 +274,6 @@ fn a_reconnect_reads_only_the_late_leases_and_notices_those_that_have_recovered(
         cluster.disconnect("z");
         sleep(3 * SECOND).await;
         assert!(sent_bytes().await - before < 5000.0, "{}", sent_bytes().await - before);
-        assert!(agent.metric("list_age_seconds").await < 4.0);
+        assert!(agent.metric("list_age_seconds").await < 6.0);
     });
 }
