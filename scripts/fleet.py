@@ -85,7 +85,7 @@ def start_members(processes: Processes) -> list[Process]:
 def bench(fault: str | None, arguments: list[str]) -> int:
     with Processes() as processes:
         members = start_members(processes)
-        command = [TENURE, "bench", "fleet", f"--endpoints={ENDPOINTS}", *arguments]
+        command = [TENURE, "bench", "fleet", f"--endpoints={ENDPOINTS}", "--keep", *arguments]
         # The benchmark shows its phases only on a terminal.
         screen, terminal = os.openpty()
         with subprocess.Popen(command, stderr=terminal) as run, contextlib.suppress(OSError):

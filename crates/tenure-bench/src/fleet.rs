@@ -172,7 +172,10 @@ async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> R
         let _ = agent.leave().await;
         agent.stop().await;
     };
-    stream::iter(agents).for_each_concurrent(CONCURRENT_AGENTS, leave).await;
+    if !bench.shared.keep {
+        // The first agent comes last. Otherwise, each would take over its work, and read all services for that.
+        stream::iter(agents.into_iter().rev()).for_each_concurrent(CONCURRENT_AGENTS, leave).await;
+    }
     Ok(figures)
 }
 
