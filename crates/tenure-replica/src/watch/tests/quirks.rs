@@ -214,7 +214,7 @@ fn watchers_of_deletions_skip_the_puts_of_their_own_keys() {
     let mut world = World::new(WatchConfig { replay_limit: 1, ..WatchConfig::default() });
     (0..10).for_each(|_| ["a", "b"].into_iter().for_each(|key| world.put(key)));
     world.write(&[&[("a", None)]]);
-    (0..10).for_each(|_| world.put("b"));
+    (0..5).for_each(|_| world.put("b"));
     for key in ["a", "b"] {
         world.create(1, WatchCreate { start: 1, puts: false, ..one(key) });
     }
@@ -222,7 +222,7 @@ fn watchers_of_deletions_skip_the_puts_of_their_own_keys() {
         world.turn();
     }
     assert!(world.hub.behind.is_empty());
-    check(&mut world, &["0 created at 32", "1 created at 32", "0 at 32: -a@22"]);
+    check(&mut world, &["0 created at 27", "1 created at 27", "0 at 27: -a@22"]);
 }
 
 #[test]
