@@ -16,7 +16,7 @@ use tokio::{
     time,
 };
 
-use self::watches::{Sink, Watches};
+use self::watches::{Listener, Sink, Watches};
 use super::{Update, Watch};
 use crate::{
     channel::{Client, resumable_stream::ResumableStream},
@@ -64,7 +64,7 @@ pub struct SharedWatcher {
 pub struct KeyWatch {
     _subscription: Subscription,
     /// The stream drops its copy when the watch ends.
-    notify: Arc<Arc<Notify>>,
+    notify: Arc<Listener>,
 }
 
 impl Client {
@@ -82,7 +82,7 @@ impl Client {
 impl SharedStream {
     /// Watches a key from now on. It notifies when the key changes, and when the watch starts, resumes or ends.
     pub fn notify_of(&self, key: impl Into<Bytes>, notify: Arc<Notify>) -> KeyWatch {
-        let notify = Arc::new(notify);
+        let notify = Arc::new(Listener(notify));
         KeyWatch { _subscription: self.add(Watch::key(key), Sink::Notify(Arc::clone(&notify))), notify }
     }
 

@@ -183,7 +183,7 @@ impl Nodes {
         let new_keys = self.read_keys(&new, revision).await?;
         for event in &events {
             if let Some(stored) = &event.kv {
-                self.roster().set(&stored.key, Some(stored).filter(|_| event.r#type() == EventType::Put));
+                self.roster().set(&stored.key, (event.r#type() == EventType::Put).then_some(stored));
             }
         }
         self.roster().select(new);

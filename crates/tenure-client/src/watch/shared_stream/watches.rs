@@ -28,8 +28,12 @@ pub(super) enum Sink {
     /// Its reader never pauses for longer than a few requests take.
     Queue(mpsc::UnboundedSender<Result<Update, ClientError>>),
     /// It needs no progress.
-    Notify(Arc<Arc<Notify>>),
+    Notify(Arc<Listener>),
 }
+
+/// Many watches can share the [`Notify`], but each has its own listener.
+#[derive(Debug)]
+pub(super) struct Listener(pub(super) Arc<Notify>);
 
 #[derive(Debug, Default)]
 pub(super) struct Watches {
@@ -61,7 +65,7 @@ impl Sink {
     fn send(&self, update: Result<Update, ClientError>) {
         match self {
             Sink::Queue(queue) => _ = queue.send(update),
-            Sink::Notify(notify) => notify.notify_one(),
+            Sink::Notify(listener) => listener.0.notify_one(),
         }
     }
 
