@@ -28,7 +28,6 @@ func (c *cluster) metric(member int, name string) (sum float64) {
 }
 
 func TestWaitersAndCachesSendNothingWhileHeartbeatsArrive(t *testing.T) {
-	t.Parallel()
 	c, client, ctx := start(t, 1)
 	session := func() *tenure.Session { return must(client.NewSession(ctx, tenure.WithTTL(time.Hour)))(t) }
 	lock, waiter := must(session().Lock(ctx, "a"))(t), session()
@@ -46,9 +45,8 @@ func TestWaitersAndCachesSendNothingWhileHeartbeatsArrive(t *testing.T) {
 }
 
 func TestAClientTakesItsWatchesHomeButNotToAnotherCluster(t *testing.T) {
-	t.Parallel()
 	c, _, ctx := start(t, 3)
-	other, _, _ := start(t, 1)
+	other, _, _ := start(struct{ testing.TB }{t}, 1)
 	client := c.connect(clientv3.Config{Endpoints: []string{c.endpoints[0], c.endpoints[1]}})
 	lock, waiter := must(c.session(client).Lock(ctx, "a"))(t), c.session(client)
 	acquired := background(t, func() (*tenure.Lock, error) { return waiter.Lock(ctx, "a") })
