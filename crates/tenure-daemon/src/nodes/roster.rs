@@ -1,4 +1,5 @@
-//! The decoded keys of all nodes, or of the *selected* ones. `nodes.rs` passes it the changes of its copy, and only the keys that have changed are decoded.
+//! The decoded keys of all nodes, or of the *selected* ones. `nodes.rs` passes it the changes of its copy, and only the keys that have
+//! changed are decoded.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
