@@ -23,7 +23,8 @@ func WithoutMultiplexing() Option {
 	return func(c *Client) { c.multiplexes = false }
 }
 
-// isOn reads a variable whose default is on. It accepts the same words as the switches of the program tenure. A file of variables may add quotes and spaces.
+// isOn reads a variable whose default is on. It accepts the same words as the switches of the program tenure. A file of variables
+// may add quotes and spaces.
 func isOn(variable string) bool {
 	value := strings.TrimFunc(os.Getenv(variable), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 	return !slices.Contains([]string{"0", "f", "false", "no", "off"}, strings.ToLower(value))
