@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures a fleet of agents on three new members on this machine. Needs Linux, and free ports from 20000 to 23000 on loopback.
 
-bench runs `tenure bench fleet`, and passes further arguments to it. With --fault, it kills the leader or restarts all members while the
-instances change. The highest latency is then the time until all agents were current again.
+bench runs `tenure bench fleet`, and passes further arguments to it. With --faults, it kills the leader in one phase, and restarts all
+members in the next.
 
 real starts each agent as a process. It registers 17 instances, and has a blocking query for each of 20 services. If CONSUL_BIN is set,
 the same follows with three Consul servers and Consul's agents. The CPU time of servers without agents is subtracted.
@@ -15,7 +15,6 @@ import contextlib
 import json
 import os
 import resource
-import signal
 import socket
 import statistics
 import subprocess
@@ -82,9 +81,10 @@ def start_members(processes: Processes) -> list[Process]:
     return members
 
 
-def bench(fault: str | None, arguments: list[str]) -> int:
+def bench(arguments: list[str]) -> int:
     with Processes() as processes:
         members = start_members(processes)
+        faults = {b"stop one member": kill_leader, b"restart all members": restart_all}
         command = [TENURE, "bench", "fleet", f"--endpoints={ENDPOINTS}", "--keep", *arguments]
         # The benchmark shows its phases only on a terminal.
         screen, terminal = os.openpty()
@@ -92,20 +92,20 @@ def bench(fault: str | None, arguments: list[str]) -> int:
             os.close(terminal)
             while progress := os.read(screen, 4096):
                 os.write(sys.stderr.fileno(), progress)
-                if fault and b"changing instances" in progress:
-                    time.sleep(2)
-                    cause(fault, processes, members)
-                    fault = None
+                for request in [request for request in faults if request in progress]:
+                    time.sleep(1)
+                    faults.pop(request)(processes, members)
         return run.returncode
 
 
-def cause(fault: str, processes: Processes, members: list[Process]) -> None:
-    if fault == "kill":
-        statuses = [call(20000 + member, "/v3/maintenance/status", {}) for member in MEMBERS]
-        members[[one["header"]["member_id"] for one in statuses].index(statuses[0]["leader"])].kill()
-        return
+def kill_leader(_: Processes, members: list[Process]) -> None:
+    statuses = [call(20000 + member, "/v3/maintenance/status", {}) for member in MEMBERS]
+    members[[one["header"]["member_id"] for one in statuses].index(statuses[0]["leader"])].kill()
+
+
+def restart_all(processes: Processes, members: list[Process]) -> None:
     for process in members:
-        process.send_signal(signal.SIGTERM)
+        process.kill()
     for member, process in enumerate(members):
         process.wait()
         start_member(processes, member)
@@ -217,7 +217,7 @@ def real_consul(consul: str, count: int, seconds: float) -> None:
 def main() -> int:
     parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
     modes = parser.add_subparsers(dest="mode", required=True)
-    modes.add_parser("bench").add_argument("--fault", choices=["kill", "restart"])
+    modes.add_parser("bench")
     real = modes.add_parser("real")
     real.add_argument("--agents", type=int, default=100, choices=range(1, 991), metavar="N")
     real.add_argument("--instances", type=int, default=170_000, help="further instances in Tenure's catalog")
@@ -226,7 +226,7 @@ def main() -> int:
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
     if options.mode == "bench":
-        return bench(options.fault, rest)
+        return bench(rest)
     parser.parse_args()
     real_tenure(options.agents, options.instances, options.seconds)
     if consul := os.environ.get("CONSUL_BIN"):

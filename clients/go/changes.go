@@ -86,6 +86,8 @@ type outbox struct {
 	probes []*pb.WatchRequest
 	// heard is closed and replaced with each message.
 	heard chan struct{}
+	// confirmedAt is the time in the last heartbeat that covered all waits.
+	confirmedAt time.Duration
 }
 
 func newOutbox() *outbox {
@@ -128,6 +130,16 @@ func (s *changes) remove(id int64) {
 	} else {
 		s.outbox.cancel(id)
 	}
+}
+
+// confirmed returns the stream, and a time up to which it has reported all changes. The stream is nil if no recent heartbeat says so.
+func (s *changes) confirmed() (*outbox, time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if box := s.outbox; box != nil && box.confirmedAt > 0 && now()-box.confirmedAt < comparisonInterval {
+		return box, box.confirmedAt
+	}
+	return nil, 0
 }
 
 // responding pings the stream, and returns its outbox, or nil if it does not respond soon. No stream outlasts the data of its server.
@@ -257,6 +269,9 @@ func (s *changes) deliver(box *outbox, response *pb.WatchResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	announce(&box.heard)
+	if at, isHeartbeat := confirmedAt(response); isHeartbeat && len(box.serverIDs) == len(s.waits) {
+		box.confirmedAt = at
+	}
 	id := box.waitIDs[response.WatchId]
 	if response.Created && len(box.creating) > 0 {
 		id, box.creating = box.creating[0], box.creating[1:]

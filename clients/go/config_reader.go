@@ -15,7 +15,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// comparisonInterval is how often keys without events are read again. A watch shows neither an outage nor a restore.
+// comparisonInterval is how often keys without events are read again, unless heartbeats confirm them. Without those, a watch
+// shows neither an outage nor a restore.
 const comparisonInterval = 5 * time.Second
 
 // outageReadTimeout limits the first read if Connect has already waited for the cluster, and there is a saved version.
@@ -204,20 +205,23 @@ func (r *ConfigReader) awaitChange(read chain) error {
 			return nil
 		case <-ticks:
 		}
-		sent := now()
-		keys, revision, err := r.client.readSets(ctx, read.sets, clientv3.WithKeysOnly())
-		if err != nil || revision < read.config.Revision || !slices.EqualFunc(keys, read.keys, haveSameRevisions) {
-			return err
-		}
-		// Replaced data can have other values with the same revisions.
-		if stream := r.client.changes.responding(ctx); stream == nil || stream != compared {
-			if keys, _, err = r.client.readSets(ctx, read.sets); err != nil || !slices.EqualFunc(keys, read.keys, haveSameVersions) {
+		stream, at := r.client.changes.confirmed()
+		if stream == nil || stream != compared {
+			at = now()
+			keys, revision, err := r.client.readSets(ctx, read.sets, clientv3.WithKeysOnly())
+			if err != nil || revision < read.config.Revision || !slices.EqualFunc(keys, read.keys, haveSameRevisions) {
 				return err
 			}
-			compared = stream
+			// Replaced data can have other values with the same revisions.
+			if stream = r.client.changes.responding(ctx); stream == nil || stream != compared {
+				if keys, _, err = r.client.readSets(ctx, read.sets); err != nil || !slices.EqualFunc(keys, read.keys, haveSameVersions) {
+					return err
+				}
+				compared = stream
+			}
 		}
 		r.mu.Lock()
-		r.confirmedAt = sent
+		r.confirmedAt = max(r.confirmedAt, at)
 		r.mu.Unlock()
 		r.save(read)
 	}

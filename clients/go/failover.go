@@ -20,6 +20,8 @@ import (
 const (
 	// hedgeDelay is how long the current member has to answer before the others are asked too.
 	hedgeDelay = 300 * time.Millisecond
+	// bulkHedgeDelay is the same for a read of many keys.
+	bulkHedgeDelay = 2500 * time.Millisecond
 	// retryPause is the first pause after an error. For one request, it doubles up to the hedge delay.
 	retryPause = 25 * time.Millisecond
 	// callsMax limits the calls in progress. With little CPU time, hundreds would keep the goroutines that renew leases from running in time.
@@ -92,6 +94,8 @@ type callTimeouts struct {
 	hedgeDelay, timeout time.Duration
 	// hedgeDelayMax extends the hedge delay while the member answers other calls. Otherwise, each member would get all calls of a burst.
 	hedgeDelayMax time.Duration
+	// isBulk limits the request to one round of copies.
+	isBulk bool
 }
 
 func (c *Client) defaultTimeouts() callTimeouts {

@@ -50,7 +50,7 @@ func (h *hedgedCall) run(ctx context.Context) {
 		for _, m := range members {
 			m.suspect()
 		}
-		if h.elapsed() < due {
+		if h.elapsed() < due || h.isBulk && round > 0 {
 			continue
 		}
 		// The pauses grow, and only one member is asked each time, so that a slow cluster is not flooded.

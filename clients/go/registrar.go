@@ -64,7 +64,7 @@ func (r *registrar) run(ctx context.Context) {
 			return
 		} else if err == nil {
 			r.owner.tell(wanted, nil)
-			r.awaitChange(ctx, revision)
+			r.awaitChange(ctx, *wanted, revision)
 			continue
 		}
 		if r.owner.tell(nil, err) {
@@ -76,8 +76,10 @@ func (r *registrar) run(ctx context.Context) {
 	}
 }
 
-func (r *registrar) awaitChange(ctx context.Context, revision int64) {
-	ctx, cancel := context.WithTimeout(ctx, comparisonInterval)
+// awaitChange returns when another round is needed. A restore causes no event, so it repeats the round once for each stream of its watch, and
+// regularly while no heartbeats arrive.
+func (r *registrar) awaitChange(outer context.Context, value record, revision int64) {
+	ctx, cancel := context.WithCancel(outer)
 	defer cancel()
 	go func() {
 		defer cancel()
@@ -85,10 +87,26 @@ func (r *registrar) awaitChange(ctx context.Context, revision int64) {
 		_ = r.client.changed(ctx, revision, []byte(r.key))
 		sleep(ctx, roundPause/5)
 	}()
-	select {
-	case <-ctx.Done():
-	case <-r.owner.reported:
-	case <-r.lease.Context().Done():
+	var compared *outbox
+	for ticks := time.Tick(comparisonInterval); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.owner.reported:
+			return
+		case <-r.lease.Context().Done():
+			return
+		case <-ticks:
+		}
+		stream, _ := r.client.changes.confirmed()
+		if stream == nil {
+			return
+		} else if stream != compared {
+			if latest, err := r.round(outer, value); err != nil || latest < revision {
+				return
+			}
+			compared = stream
+		}
 	}
 }
 

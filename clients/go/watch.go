@@ -231,5 +231,10 @@ func (c *Client) revision(ctx context.Context, key []byte) (*pb.ResponseHeader, 
 }
 
 func (c *Client) read(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return call(ctx, c, func(ctx context.Context, m *member) (*pb.RangeResponse, error) { return m.kv.Range(ctx, request) })
+	timeouts := c.defaultTimeouts()
+	// Copies of a large read would add most to the load of a slow cluster.
+	if len(request.RangeEnd) > 0 && request.Limit == 0 && !request.CountOnly {
+		timeouts.hedgeDelay, timeouts.isBulk = min(timeouts.timeout/2, bulkHedgeDelay), true
+	}
+	return callAt(ctx, c, timeouts, func(ctx context.Context, m *member) (*pb.RangeResponse, error) { return m.kv.Range(ctx, request) })
 }

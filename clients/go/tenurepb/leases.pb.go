@@ -1716,7 +1716,9 @@ type ListRequest struct {
 	// pages. Refused with `ended` and `resource`.
 	ByTimeLeft bool `protobuf:"varint,18,opt,name=by_time_left,json=byTimeLeft,proto3" json:"by_time_left,omitempty"`
 	// Also return the dates of these revisions, such as fencing tokens. At most 10,000. Refused with `ended`.
-	Revisions     []int64 `protobuf:"varint,19,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	Revisions []int64 `protobuf:"varint,19,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	// Leases that have a key with one of these prefixes, at most 10,000. Refused with `ended`. Members of a24bf995 ignore it.
+	KeyPrefixes   [][]byte `protobuf:"bytes,20,rep,name=key_prefixes,json=keyPrefixes,proto3" json:"key_prefixes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1880,6 +1882,13 @@ func (x *ListRequest) GetByTimeLeft() bool {
 func (x *ListRequest) GetRevisions() []int64 {
 	if x != nil {
 		return x.Revisions
+	}
+	return nil
+}
+
+func (x *ListRequest) GetKeyPrefixes() [][]byte {
+	if x != nil {
+		return x.KeyPrefixes
 	}
 	return nil
 }
@@ -2991,7 +3000,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\freason_lease\x18\x05 \x01(\x03R\vreasonLease\"Z\n" +
 	"\rBreakResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x16\n" +
-	"\x06broken\x18\x02 \x01(\bR\x06broken\"\x86\x04\n" +
+	"\x06broken\x18\x02 \x01(\bR\x06broken\"\xa9\x04\n" +
 	"\vListRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x1a\n" +
 	"\bresource\x18\x02 \x01(\fR\bresource\x12\x16\n" +
@@ -3015,7 +3024,8 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06caches\x18\x11 \x01(\bR\x06caches\x12 \n" +
 	"\fby_time_left\x18\x12 \x01(\bR\n" +
 	"byTimeLeft\x12\x1c\n" +
-	"\trevisions\x18\x13 \x03(\x03R\trevisions\"\x8f\x02\n" +
+	"\trevisions\x18\x13 \x03(\x03R\trevisions\x12!\n" +
+	"\fkey_prefixes\x18\x14 \x03(\fR\vkeyPrefixes\"\x8f\x02\n" +
 	"\fListResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12(\n" +
 	"\x06leases\x18\x02 \x03(\v2\x10.tenure.v1.LeaseR\x06leases\x12\x1b\n" +

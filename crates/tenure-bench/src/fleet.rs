@@ -154,12 +154,20 @@ async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> R
         figures.set("kib_per_client", kib_per_agent(target.usage()?, &before.1));
     }
 
-    progress.say("changing instances; you can stop a member now".to_owned());
+    progress.say("changing instances".to_owned());
     let started_at = client.get(Get::prefix(format!("/services/{}", layout.prefix)).count_only()).await?;
-    figures.set("errors", change(&layout, &client, &deliveries, progress).await as f64);
-    // Those that never arrive count as missed.
-    let _ = wait_until("all changes have arrived", || deliveries.lock().missing_count() == 0).await;
+    change(&layout, &client, &deliveries, progress).await;
     deliveries.lock().report(&mut figures);
+    let mut missed_count = deliveries.lock().missing_count();
+    let faults = [("failover_s", "stop one member now"), ("restart_s", "restart all members now")];
+    for (metric, request) in faults.into_iter().filter(|_| bench.faults) {
+        deliveries.lock().forget_changes();
+        progress.say(request.to_owned());
+        change(&layout, &client, &deliveries, progress).await;
+        figures.set(metric, deliveries.lock().time_behind().as_secs_f64());
+        missed_count += deliveries.lock().missing_count();
+    }
+    figures.set("missed", missed_count as f64);
     figures.set(
         "lost",
         lost_count(&layout, &client, started_at.header.unwrap_or_default().revision).await? as f64,
@@ -248,13 +256,8 @@ async fn measure_idle(bench: &args::Fleet, target: &Target, figures: &mut Figure
     Ok(())
 }
 
-/// Changes one service after the other, at a constant rate. Returns how many writes have failed.
-async fn change(
-    layout: &Layout<'_>,
-    client: &Client,
-    deliveries: &SharedDeliveries,
-    progress: &Progress,
-) -> usize {
+/// Changes one service after the other, at a constant rate. Then waits until the agents have shown all changes, or [`WAIT_MAX`] has passed.
+async fn change(layout: &Layout<'_>, client: &Client, deliveries: &SharedDeliveries, progress: &Progress) {
     let args::Fleet { rate, duration, services, .. } = *layout.bench;
     let began_ns = clock::now_ns();
     let count = (duration.as_secs_f64() * f64::from(rate)).ceil() as u64;
@@ -265,16 +268,16 @@ async fn change(
     let write = async |number: u64| {
         let service = (number % u64::from(services)) as u32;
         let sent_ns = clock::now_ns();
-        let revision = client.put(layout.put(service, number + 1)).await.ok()?.header?.revision;
-        deliveries.lock().note_change(service, revision, sent_ns);
+        match client.put(layout.put(service, sent_ns)).await {
+            Ok(written) => {
+                deliveries.lock().note_change(service, written.header.unwrap_or_default().revision, sent_ns)
+            }
+            Err(_) => deliveries.lock().note_failure(sent_ns),
+        }
         progress.add(1);
-        Some(())
     };
-    let failures = due
-        .map(write)
-        .buffer_unordered(rate as usize)
-        .filter(|written| std::future::ready(written.is_none()));
-    failures.count().await
+    due.for_each_concurrent(rate as usize, write).await;
+    let _ = wait_until("all changes have arrived", || deliveries.lock().missing_count() == 0).await;
 }
 
 /// How many of the agents' instances are missing, or were registered again after this revision.

@@ -68,6 +68,8 @@ pub const METRICS: &[Metric] = &[
     metric("idle_cpu_us_per_s", "server CPU per idle agent, µs/s", 1, true),
     metric("agent_kib", "memory of this process per agent, KiB", 0, false),
     metric("connections_max_share", "share of the connections on the busiest member", 2, false),
+    metric("failover_s", "until all agents were current after a failover, s", 1, false),
+    metric("restart_s", "until all agents were current after a restart, s", 1, false),
     metric("missed", "changes that an agent did not show", 0, false),
     metric("cpu_us_per_op", "server CPU each, µs", 2, true),
     metric("cpu_us_per_op_with_idle", "server CPU each, with idle time, µs", 2, true),

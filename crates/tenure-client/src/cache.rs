@@ -151,6 +151,7 @@ impl CacheOptions {
             copy,
             needs_progress,
             is_lagging,
+            may_lack_heartbeats: Notify::new(),
             is_outdated,
             needs_confirmation,
             is_closed,
@@ -314,6 +315,8 @@ struct Mirror {
     needs_progress: Notify,
     /// A task has waited for the watch in vain.
     is_lagging: Notify,
+    /// The watch has started on a new stream.
+    may_lack_heartbeats: Notify,
     /// All keys must be read again.
     is_outdated: Notify,
     /// Wakes the task that tells the cluster which revision a strict cache has reached.

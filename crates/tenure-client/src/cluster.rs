@@ -48,6 +48,7 @@ fn same_urls(one: &[String], other: &[String]) -> bool {
 }
 
 /// See [`Client::member_history`].
+#[derive(Clone)]
 pub(crate) struct MemberHistory {
     pub(crate) id: String,
     /// Zero if the member does not tell it.

@@ -430,7 +430,8 @@ impl Client {
         // A large response takes more CPU time on a stream, because it is split into parts and joined again.
         let ordinary = get.is_bulk().then(|| self.without_multiplexing());
         let client = ordinary.as_ref().unwrap_or(self);
-        client.unary(Repeat::Harmless, |channel| channel.unary("/etcdserverpb.KV/Range", &get.0)).await
+        let rules = if get.is_bulk() { Rules::BULK_READ } else { Repeat::Harmless.into() };
+        client.unary(rules, |channel| channel.unary("/etcdserverpb.KV/Range", &get.0)).await
     }
 
     /// Like [`Client::get`], but `None` if the response is larger than `bytes_max`. The client then does not receive it, so that a range with

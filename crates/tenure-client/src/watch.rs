@@ -49,12 +49,20 @@ pub struct Watch {
     prev_kv: bool,
     progress_notify: bool,
     filters: Vec<FilterType>,
+    is_paced: bool,
 }
 
 impl Watch {
     /// Watches all keys in the range. By default, it reports puts and deletes from now on, without the previous values.
     pub fn new(range: KeyRange) -> Watch {
-        Watch { range, start_revision: 0, prev_kv: false, progress_notify: false, filters: Vec::new() }
+        Watch {
+            range,
+            start_revision: 0,
+            prev_kv: false,
+            progress_notify: false,
+            filters: Vec::new(),
+            is_paced: false,
+        }
     }
 
     /// Watches one key, which need not exist yet.
@@ -96,6 +104,13 @@ impl Watch {
     /// Let the server report regularly how far the watch has got; see [`Notice::Progress`].
     pub fn progress_notify(mut self) -> Watch {
         self.progress_notify = true;
+        self
+    }
+
+    /// On a shared stream, events that follow others closely wait for the next heartbeat.
+    #[doc(hidden)]
+    pub fn paced(mut self) -> Watch {
+        self.is_paced = true;
         self
     }
 
@@ -282,6 +297,7 @@ impl resumable_stream::Position for Position {
             progress_notify: self.watch.progress_notify,
             filters: self.watch.filters.iter().map(|filter| (*filter).into()).collect(),
             prev_kv: self.watch.prev_kv,
+            paced: self.watch.is_paced,
             ..Default::default()
         }
     }

@@ -76,8 +76,7 @@ const ID_MUTEX_COUNT: u64 = 256;
 pub(super) struct Local {
     pub(super) node: Node,
     pub(super) admission: Admission,
-    /// When to search for the instances of an earlier agent: at once if it is not set, and never if it is `None`.
-    search_delay: OnceLock<Option<Duration>>,
+    search: OnceLock<leftovers::Search>,
     client: Client,
     services: Services,
     dir: Arc<StateDir>,
@@ -114,7 +113,7 @@ impl Local {
         Ok(Local {
             node: Node::new(client, settings, &dir).await?,
             admission: Admission::new(&services),
-            search_delay: OnceLock::new(),
+            search: OnceLock::new(),
             client: client.clone(),
             services,
             dir: Arc::new(dir),

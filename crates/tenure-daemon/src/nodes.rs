@@ -23,7 +23,10 @@ use tenure_agent::services::{
     node::{NODES, NODES_AND_RECORDS, NodeRecord},
 };
 use tenure_client::{Cache, CacheFollower, Client, LeaseGroup, LeaseId, RetryPause, SharedStream};
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
 
 use self::{partial::PartialCopy, roster::Roster};
 use super::{
@@ -87,6 +90,8 @@ pub(super) struct Nodes {
     roster: Mutex<Roster>,
     /// The nodes that callers wait for, in lower case. It also changes when the roster becomes whole.
     wanted: watch::Sender<BTreeSet<String>>,
+    /// A task waits until the copy shows a write.
+    is_awaited: Notify,
     /// Whether the agent's user may read only the keys of running agents.
     lacks_records: watch::Sender<bool>,
     /// See [`Node::lacks_sessions`].
@@ -112,6 +117,7 @@ impl Nodes {
             stream: services.stream.clone(),
             group: Arc::clone(&services.group),
             wanted: watch::Sender::default(),
+            is_awaited: Notify::new(),
             local: Arc::clone(local),
             catalog: Arc::clone(catalog),
             ttl: settings.ttl,
@@ -238,6 +244,7 @@ impl Nodes {
     }
 
     async fn until_revision(&self, revision: i64) {
+        self.is_awaited.notify_one();
         let _ = self.revision.subscribe().wait_for(|reached| *reached >= revision).await;
     }
 

@@ -342,6 +342,11 @@ impl KeyPrefixes {
         KeyPrefixes(prefixes.into())
     }
 
+    /// In their order.
+    pub fn as_slice(&self) -> &[Bytes] {
+        &self.0
+    }
+
     /// Whether the key has one of them.
     pub fn cover(&self, key: &[u8]) -> bool {
         // None is a prefix of another, so only the last one before the key can match.
@@ -376,6 +381,8 @@ pub struct LeaseQuery {
     pub state: Option<LeaseState>,
     /// Leases that have a key with this prefix.
     pub key_prefix: Bytes,
+    /// Live leases that have a key with one of these prefixes.
+    pub key_prefixes: Option<KeyPrefixes>,
     /// The leases below this one.
     pub parent: LeaseId,
     /// Leases that have a claim.
@@ -461,6 +468,10 @@ pub enum WatchInput {
     Progress,
     /// The same, for a heartbeat. From then on, the stream also gets its progress while a watch starts at the next revision.
     Heartbeat,
+    /// From now on, this watch pauses after each new batch of events, until the next request for progress or a heartbeat.
+    Pace {
+        id: i64,
+    },
     /// The client has read this number of bytes that were sent for watch `id`.
     Credit {
         id: i64,

@@ -14,6 +14,7 @@
 mod catch_up;
 mod group;
 mod index;
+mod pacing;
 mod permissions;
 mod publish;
 mod run;
@@ -100,6 +101,8 @@ struct Watcher {
     due: Option<Nanos>,
     /// Whether there were no events since the last progress notification was due.
     quiet: bool,
+    /// See [`WatchInput::Pace`].
+    is_paced: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +111,7 @@ enum SyncState {
     Synced(u32),
     Behind,
     Waiting,
+    Paused,
 }
 
 #[derive(Default)]
@@ -124,6 +128,8 @@ pub struct Hub {
     behind: BTreeSet<(Revision, WatcherKey)>,
     /// Watchers without credit, by stream. When a client has read data of a cancelled watch, the others on its stream may continue.
     waiting: BTreeSet<(StreamId, WatcherKey)>,
+    /// Paced watchers that have had their batch, by stream. They cost nothing until they resume, and then share a scan of history.
+    paused: BTreeSet<(StreamId, WatcherKey)>,
     /// The position of the sweep through history, and whether the last scan was part of it. See [`Hub::scan`].
     swept: (Revision, WatcherKey),
     sweeping: bool,
@@ -181,7 +187,13 @@ impl Hub {
                 if let Some(asked) = self.streams.get_mut(&stream) {
                     asked.has_heartbeats |= matches!(request, WatchInput::Heartbeat);
                     asked.progress_asked = true;
+                    self.resume_paused(stream);
                     self.answer_progress(stream, out);
+                }
+            }
+            WatchInput::Pace { id } => {
+                if let Some(key) = self.by_id.get(&(stream, id)) {
+                    self.watchers[*key].is_paced = true;
                 }
             }
             WatchInput::Credit { id, bytes } => self.credit(stream, id, bytes as u64),
@@ -261,7 +273,7 @@ impl Hub {
         WatchStats {
             streams: self.streams.len() as u64,
             watchers,
-            slow_watchers: watchers - self.synced_count,
+            slow_watchers: watchers - self.synced_count - self.paused.len() as u64,
             events: self.events_total,
             pending_events: self.sent_events,
         }
@@ -325,6 +337,7 @@ impl Hub {
             sent_events: 0,
             due: None,
             quiet: true,
+            is_paced: false,
         });
         self.by_id.insert((stream, id), key);
         if start > revision {
@@ -358,8 +371,9 @@ impl Hub {
                 self.behind.remove(&(self.watchers[key].next, key));
                 self.count_resynced(key);
             }
-            SyncState::Waiting => {
+            SyncState::Waiting | SyncState::Paused => {
                 self.waiting.remove(&(self.watchers[key].stream, key));
+                self.paused.remove(&(self.watchers[key].stream, key));
                 self.count_resynced(key);
             }
         }

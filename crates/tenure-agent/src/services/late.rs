@@ -81,15 +81,10 @@ impl Late {
 
 /// The late leases that have a key with this prefix.
 pub async fn list(client: &Client, prefix: &str) -> Result<Late, ClientError> {
-    Ok(Late {
-        ids: late_rows(client, prefix).await?.iter().map(|lease| lease.id).collect(),
-        ..Late::default()
-    })
-}
-
-async fn late_rows(client: &Client, prefix: &str) -> Result<Vec<Lease>, ClientError> {
     let key_prefix = prefix.to_owned().into();
-    rows(client, ListRequest { key_prefix, state: State::Late.into(), ..ListRequest::default() }).await
+    let late =
+        rows(client, ListRequest { key_prefix, state: State::Late.into(), ..ListRequest::default() }).await?;
+    Ok(Late { ids: late.iter().map(|lease| lease.id).collect(), ..Late::default() })
 }
 
 /// Whether this lease is late.
@@ -104,39 +99,40 @@ pub(super) enum Update {
     Changed(Vec<Lease>),
 }
 
-/// The changes of the subscription's leases. Whenever some may be missing, it lists the late ones. `known` has those so far.
+/// The changes of the subscription's leases. `known` has the late ones so far.
 pub(super) fn updates(
     client: Client,
     subscription: Subscription,
     known: watch::Receiver<Late>,
 ) -> impl Stream<Item = Result<Update, ClientError>> {
     stream::unfold(
-        (client, subscription, known, false),
-        async |(client, mut subscription, known, mut must_list)| {
-            let notice = if must_list { Notice::Started } else { subscription.next().await? };
+        (client, subscription, known, None),
+        async |(client, mut subscription, known, mut unfinished)| {
+            let notice = match unfinished.take() {
+                Some(late) => Notice::Started(late),
+                None => subscription.next().await?,
+            };
             let update = match notice {
                 Notice::Changed(leases) => Ok(Update::Changed(leases)),
                 Notice::Unsupported(error) => Err(error),
-                Notice::Started => {
-                    subscription.skip_queued();
+                Notice::Started(late) => {
                     let known = known.borrow().ids.clone();
-                    let listed = Box::pin(list_again(&client, &subscription.prefix, known)).await;
-                    must_list = listed.is_err();
-                    listed.map(Update::All)
+                    let all = Box::pin(with_recovered(&client, late.clone(), known)).await;
+                    unfinished = all.is_err().then_some(late);
+                    all.map(Update::All)
                 }
             };
-            Some((update, (client, subscription, known, must_list)))
+            Some((update, (client, subscription, known, unfinished)))
         },
     )
 }
 
 /// See [`Update::All`].
-async fn list_again(
+async fn with_recovered(
     client: &Client,
-    prefix: &str,
+    mut leases: Vec<Lease>,
     mut known: BTreeSet<i64>,
 ) -> Result<Vec<Lease>, ClientError> {
-    let mut leases = late_rows(client, prefix).await?;
     leases.iter().for_each(|lease| _ = known.remove(&lease.id));
     for ids in Vec::from_iter(known).chunks(LEASES_PER_REQUEST_MAX) {
         leases.extend(rows(client, ListRequest { ids: ids.to_vec(), ..ListRequest::default() }).await?);

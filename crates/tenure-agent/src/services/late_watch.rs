@@ -12,7 +12,7 @@ use std::{
 
 use tenure_client::{
     Client, ClientError, RetryPause,
-    leases::{Lease, ListRequest, WatchRequest},
+    leases::{Lease, ListRequest, State, WatchRequest},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -26,7 +26,7 @@ const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration
 /// How often to ask a cluster without a lease table again. Tenure can take the place of etcd while this process runs.
 const RETRY_PAUSE_ON_ETCD: Duration = Duration::from_secs(10);
 
-/// A new prefix needs a new stream, after which each subscriber reads its leases again. So a stream lasts this long for each prefix.
+/// A new prefix needs a new stream, and a new list of the late leases. So a stream lasts this long for each prefix.
 const LIFE_MIN_PER_PREFIX: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
@@ -41,13 +41,13 @@ type Subscribers = BTreeMap<u64, Subscriber>;
 
 struct Subscriber {
     prefix: String,
-    /// Its reader pauses only to list the leases, and skips the queue before that.
+    /// Its reader pauses only for the leases that are missing in [`Notice::Started`].
     queue: mpsc::UnboundedSender<Notice>,
 }
 
 pub(super) enum Notice {
-    /// From now on, no change is missed. Earlier ones may be.
-    Started,
+    /// All leases that are late. From now on, no change is missed. Earlier ones may be.
+    Started(Vec<Lease>),
     Changed(Vec<Lease>),
     /// The cluster has no lease table.
     Unsupported(ClientError),
@@ -55,7 +55,6 @@ pub(super) enum Notice {
 
 /// The notices for the leases that have a key with a prefix.
 pub(super) struct Subscription {
-    pub(super) prefix: String,
     number: u64,
     subscribers: watch::Sender<Subscribers>,
     queue: mpsc::UnboundedReceiver<Notice>,
@@ -73,20 +72,15 @@ impl LateWatch {
             // It ends with the last sender.
             tokio::spawn(run(self.client.clone(), self.subscribers.subscribe()));
         }
-        let subscriber = Subscriber { prefix: prefix.clone(), queue: sender };
+        let subscriber = Subscriber { prefix, queue: sender };
         self.subscribers.send_modify(|all| drop(all.insert(number, subscriber)));
-        Subscription { prefix, number, subscribers: self.subscribers.clone(), queue }
+        Subscription { number, subscribers: self.subscribers.clone(), queue }
     }
 }
 
 impl Subscription {
     pub(super) async fn next(&mut self) -> Option<Notice> {
         self.queue.recv().await
-    }
-
-    /// Call it before the leases are listed.
-    pub(super) fn skip_queued(&mut self) {
-        while self.queue.try_recv().is_ok() {}
     }
 }
 
@@ -101,15 +95,12 @@ impl Subscriber {
         let _ = self.queue.send(notice);
     }
 
-    fn send_changes(&self, leases: &[Lease]) {
+    fn own(&self, leases: &[Lease]) -> Vec<Lease> {
         let has_all_keys = |lease: &Lease| lease.keys.len() as u64 >= lease.key_count.into();
         let concerns = |lease: &&Lease| {
             !has_all_keys(lease) || lease.keys.iter().any(|key| key.starts_with(self.prefix.as_bytes()))
         };
-        let own = Vec::from_iter(leases.iter().filter(concerns).cloned());
-        if !own.is_empty() {
-            self.send(Notice::Changed(own));
-        }
+        leases.iter().filter(concerns).cloned().collect()
     }
 }
 
@@ -145,8 +136,14 @@ async fn serve(
         late_key_prefixes: prefixes.iter().map(|prefix| prefix.clone().into()).collect(),
         ..WatchRequest::default()
     };
+    let all_late = ListRequest {
+        key_prefix: request.key_prefix.clone(),
+        key_prefixes: request.late_key_prefixes.clone(),
+        state: State::Late.into(),
+        keys: true,
+        ..ListRequest::default()
+    };
     let mut watcher = client.watch_leases(request).await?;
-    pause.reset();
     let reopen_at = Instant::now() + LIFE_MIN_PER_PREFIX * prefixes.len() as u32;
     let mut is_first = true;
     loop {
@@ -162,10 +159,20 @@ async fn serve(
             changes = watcher.next() => changes?,
         };
         let has_gap = std::mem::take(&mut is_first) || changes.history_lost || changes.reconnected;
+        let leases = if has_gap {
+            Box::pin(client.lease_pages(all_late.clone()).collect()).await?
+        } else {
+            changes.leases
+        };
+        pause.reset();
         let all = subscribers.borrow();
         served.retain(|number| all.contains_key(number));
         for one in served.iter().map(|number| &all[number]) {
-            if has_gap { one.send(Notice::Started) } else { one.send_changes(&changes.leases) }
+            match one.own(&leases) {
+                own if has_gap => one.send(Notice::Started(own)),
+                own if own.is_empty() => {}
+                own => one.send(Notice::Changed(own)),
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use super::Shared;
 ///
 /// These are real agents without sockets of their own, and without a saved copy. Each registers instances, and follows services as a
 /// blocking query does. First they are idle for --duration, and then instances change for the same time. The latency is from the start of
-/// a change until an agent shows it. To measure a failover, stop a member while the instances change.
+/// a change until an agent shows it.
 ///
 /// All agents share the cores of this machine, so the latency includes their waits for each other.
 #[derive(Debug, Args)]
@@ -40,7 +40,10 @@ pub struct Fleet {
     /// Changes of instances per second
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
     pub rate: u32,
-    /// How long each of the two phases lasts
+    /// Add two phases with changes, and measure how long agents are behind. Stop one member in the first, and restart all in the second
+    #[arg(long)]
+    pub faults: bool,
+    /// How long each phase lasts
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = positive_duration_argument)]
     pub duration: Duration,
 }

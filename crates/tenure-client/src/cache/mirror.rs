@@ -13,6 +13,7 @@ use super::{Answer, Copy, Mirror};
 use crate::{
     channel::heartbeat,
     clock::{Deadline, Moment},
+    cluster::MemberHistory,
     error::ClientError,
     kv::{Get, KeyRange},
     panics::log,
@@ -67,6 +68,24 @@ fn only_revision(prefix: &Bytes) -> Get {
     Get::new(KeyRange::one(KeyRange::prefix(prefix.clone()).key)).count_only()
 }
 
+impl Copy {
+    /// `is_start`: it is the first update on a new stream.
+    fn take_in(&mut self, update: Update, is_start: bool) {
+        update.events.into_iter().for_each(|event| self.apply(event));
+        self.revision = update.next_revision - 1;
+        self.heard_at = Moment::now();
+        if let Some(confirmed_at) = update.confirmed_at {
+            self.asked_at = self.asked_at.max(confirmed_at);
+            self.expects_heartbeats_until = self.heard_at.plus(Duration::MAX);
+        } else if is_start {
+            // The new stream may lead to a server without heartbeats.
+            let overdue_at = self.heard_at.plus(heartbeat::SILENCE_MAX);
+            self.expects_heartbeats_until = self.expects_heartbeats_until.min(overdue_at);
+        }
+        self.settle();
+    }
+}
+
 impl Mirror {
     /// Answers from the copy. If the copy may be too old, asks the server first. `needed` has the keys that `read` looks at.
     pub(super) async fn read<T>(
@@ -114,7 +133,7 @@ impl Mirror {
         let is_partial = self.copy.borrow().is_partial;
         let read = if is_partial { only_revision(prefix) } else { Get::prefix(prefix.clone()) };
         // It is read first, so that it cannot belong to newer data than the keys.
-        let history_id = if is_partial { None } else { client.history_id().await? };
+        let history_id = if is_partial { None } else { self.member_history().await?.map(|member| member.id) };
         let response = client.get(read).await?;
         let ResponseHeader { cluster_id, revision, .. } = response.header.unwrap_or_default();
         let keys = response.kvs.into_iter().map(|kv| (kv.key.clone(), kv)).collect();
@@ -214,6 +233,16 @@ impl Mirror {
 
     /// Applies all changes to the copy. Returns why the watch ended: for example, because the revisions that it needs were compacted.
     async fn follow(&self, mut watcher: Feed) -> ClientError {
+        if let Feed::Shared(watcher) = &watcher {
+            let copy = self.copy.clone();
+            // Nobody waits for a heartbeat.
+            watcher.on_heartbeat(move |update| {
+                copy.send_if_modified(|copy| {
+                    copy.take_in(update, false);
+                    false
+                });
+            });
+        }
         let mut start_count = 0;
         let mut is_lagging = pin!(self.is_lagging.notified());
         loop {
@@ -237,27 +266,35 @@ impl Mirror {
             };
             let is_start = update.start_count > start_count;
             start_count = update.start_count;
-            if is_start && let Err(error) = Box::pin(self.check_history(start_count > 1)).await {
+            if is_start && let Err(error) = Box::pin(self.keep_checking_history(start_count > 1)).await {
                 return error;
             }
             let has_events = !update.events.is_empty();
-            self.copy.send_modify(|copy| {
-                update.events.into_iter().for_each(|event| copy.apply(event));
-                copy.revision = update.next_revision - 1;
-                copy.heard_at = Moment::now();
-                if let Some(confirmed_at) = update.confirmed_at {
-                    copy.asked_at = copy.asked_at.max(confirmed_at);
-                    copy.expects_heartbeats_until = copy.heard_at.plus(Duration::MAX);
-                } else if is_start {
-                    // The new stream may lead to a server without heartbeats.
-                    let overdue_at = copy.heard_at.plus(heartbeat::SILENCE_MAX);
-                    copy.expects_heartbeats_until = copy.expects_heartbeats_until.min(overdue_at);
-                }
-                copy.settle();
-            });
+            self.copy.send_modify(|copy| copy.take_in(update, is_start));
+            if is_start {
+                self.may_lack_heartbeats.notify_one();
+            }
             if has_events {
                 self.needs_confirmation.notify_one();
             }
+        }
+    }
+
+    /// A slow or failed check is no reason to read all keys.
+    async fn keep_checking_history(&self, has_resumed: bool) -> Result<(), ClientError> {
+        let mut pause = LOAD_PAUSE;
+        loop {
+            match self.check_history(has_resumed).await {
+                Err(error) if error.is_transient() => pause.wait().await,
+                result => return result,
+            }
+        }
+    }
+
+    async fn member_history(&self) -> Result<Option<MemberHistory>, ClientError> {
+        match &self.stream {
+            Some(stream) => stream.checks().member_history().await,
+            None => self.client.member_history().await,
         }
     }
 
@@ -278,9 +315,9 @@ impl Mirror {
         let replaced = || ClientError::WatchEnded { reason: "the data may have been replaced".into() };
         let history_id = self.copy.borrow().history_id.clone();
         let member = match history_id {
-            Some(id) => Some(
-                self.client.member_history().await?.filter(|member| member.id == id).ok_or_else(replaced)?,
-            ),
+            Some(id) => {
+                Some(self.member_history().await?.filter(|member| member.id == id).ok_or_else(replaced)?)
+            }
             None if has_resumed => return Err(replaced()),
             None => None,
         };
@@ -291,7 +328,11 @@ impl Mirror {
             (copy.revision, if copy.is_small() && !was_running { copy.keys.len() as i64 + 1 } else { 1 })
         };
         let newest = Get::prefix(self.prefix.clone()).revision(revision).limit(limit);
-        let found = self.client.get(newest.sort(SortTarget::Mod, SortOrder::Descend)).await?;
+        let newest = newest.sort(SortTarget::Mod, SortOrder::Descend);
+        let found = match &self.stream {
+            Some(stream) => stream.checks().get(newest).await?,
+            None => self.client.get(newest).await?,
+        };
         let keys = &self.copy.borrow().keys;
         let is_same = usize::try_from(found.count) == Ok(keys.len())
             && found.kvs.iter().all(|kv| keys.get(&kv.key) == Some(kv));
@@ -304,8 +345,11 @@ impl Mirror {
         loop {
             time::sleep(pause).await;
             // Even if they are late: requests would only add to the load of the member.
-            if pause >= heartbeat::SILENCE_MAX && Moment::now() < self.copy.borrow().expects_heartbeats_until
-            {
+            let until = self.copy.borrow().expects_heartbeats_until;
+            if pause >= heartbeat::SILENCE_MAX && Moment::now() < until {
+                if Moment::now().until(until) > heartbeat::SILENCE_MAX {
+                    self.may_lack_heartbeats.notified().await;
+                }
                 continue;
             }
             let reached = self.copy.borrow().revision;

@@ -98,9 +98,10 @@ impl Client {
 /// A member also hangs if it does not apply what the cluster has committed, because its disk has stalled. `behind` is its applied index
 /// at the last check, if it was behind.
 async fn hangs(link: &Link, silence: Duration, behind: &mut Option<u64>) -> bool {
+    let began = time::Instant::now();
     let told = time::timeout(silence, link.ping()).await;
     let before = mem::replace(behind, told.as_ref().ok().and_then(|told| *told.as_ref().ok()?));
-    let hangs = told.is_err() || (behind.is_some() && *behind == before);
+    let hangs = (told.is_err() || (behind.is_some() && *behind == before)) && !link.has_worked_since(began);
     if hangs {
         log!(debug, endpoint = link.endpoint, "the member hangs");
     }

@@ -1,7 +1,10 @@
 //! Keeps the last heartbeat that a watch stream of the client has received. A member sends them only while it has a quorum. So as long as
 //! they arrive, nothing needs to poll the cluster. etcd and members of `a24bf995` send none.
 
-use std::{sync::PoisonError, time::Duration};
+use std::{
+    sync::{PoisonError, atomic::Ordering},
+    time::Duration,
+};
 
 use tenure_proto::{etcdserverpb::WatchHeartbeat, limits::HEARTBEAT_INTERVAL_MS};
 use tokio::time::{self, Instant};
@@ -49,7 +52,8 @@ impl Client {
     }
 
     pub(super) fn note_heartbeat(&self, link: &Link, raft_term: u64, heartbeat: &WatchHeartbeat) {
-        let WatchHeartbeat { compact_revision, lateness_lost_until_unix_ms, .. } = *heartbeat;
+        let WatchHeartbeat { compact_revision, lateness_lost_until_unix_ms, is_direct, .. } = *heartbeat;
+        link.connection.is_direct.store(is_direct, Ordering::Relaxed);
         let received_at = Instant::now();
         *link.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(received_at);
         let heartbeat = Heartbeat { raft_term, compact_revision, lateness_lost_until_unix_ms, received_at };
@@ -58,13 +62,26 @@ impl Client {
 }
 
 impl Link {
+    /// Whether all calls on this connection are known to reach the same member.
+    pub(super) fn is_direct(&self) -> bool {
+        self.connection.is_direct.load(Ordering::Relaxed)
+    }
+
+    /// Whether the member of a call that began at this time has shown a quorum since. If the call has no answer, the member is only slow.
+    pub(super) fn has_worked_since(&self, began: Instant) -> bool {
+        self.is_direct() && self.heartbeat_at().is_some_and(|at| at > began && at.elapsed() < SILENCE_MAX)
+    }
+
+    fn heartbeat_at(&self) -> Option<Instant> {
+        *self.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns once this connection has had no heartbeat for [`SILENCE_MAX`], counted from this call at the earliest.
     pub(super) async fn until_silent(&self) {
         let mut since = Instant::now();
         loop {
             time::sleep_until(since + SILENCE_MAX).await;
-            let last = *self.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner);
-            let Some(last) = last.filter(|last| *last > since) else { return };
+            let Some(last) = self.heartbeat_at().filter(|last| *last > since) else { return };
             since = last;
         }
     }

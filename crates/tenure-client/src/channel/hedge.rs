@@ -1,7 +1,7 @@
 //! Hedged requests: if a call gets no response, the client sends copies of it on the same connection, and takes the first result.
 //!
 //! Behind a gRPC proxy, each call can reach another member, so one call can stall while the connection works. The earlier attempts stay
-//! open, because the cluster may only be slow.
+//! open, because the cluster may only be slow. On a connection that is known to have no proxy, copies would only add to the load.
 
 use std::{future::poll_fn, iter, pin::Pin, task::Poll, time::Duration};
 
@@ -17,43 +17,62 @@ const FIRST_PAUSES_MS: [u64; 4] = [1000, 1000, 1, 1500];
 /// The next pause. Each later one is twice as long.
 const LATER_PAUSE_MIN: Duration = Duration::from_secs(4);
 
+/// The pause before the copies of a bulk read, unless half of the request timeout is shorter.
+const BULK_PAUSE_MAX: Duration = Duration::from_millis(2500);
+
 impl Client {
     /// Returns the first result, or `None` if the call should be repeated on the client's next connection. The attempts must report to
     /// `activity`. A result for which `is_overloaded` holds counts only if no other attempt is open.
+    ///
+    /// A *bulk* read can be expensive, so it gets only one late pair of copies.
     pub(super) async fn hedged<T, F: Future<Output = T>>(
         &self,
         link: &Link,
         activity: &Activity,
         attempt: impl FnMut() -> F,
         is_overloaded: fn(&T) -> bool,
+        is_bulk: bool,
     ) -> Option<T> {
-        self.while_connected(link, activity, self.with_copies(activity, attempt, is_overloaded)).await
+        self.while_connected(
+            link,
+            activity,
+            self.with_copies(link, activity, attempt, is_overloaded, is_bulk),
+        )
+        .await
     }
 
     pub(super) async fn with_copies<T, F: Future<Output = T>>(
         &self,
+        link: &Link,
         activity: &Activity,
         mut attempt: impl FnMut() -> F,
         is_overloaded: fn(&T) -> bool,
+        is_bulk: bool,
     ) -> T {
         let later = iter::successors(Some(LATER_PAUSE_MIN), |pause| Some(pause.saturating_mul(2)));
+        let usual =
+            FIRST_PAUSES_MS.map(Duration::from_millis).into_iter().chain(later).take_while(|_| !is_bulk);
+        let for_bulk =
+            [BULK_PAUSE_MAX.min(self.shared.options.request_timeout / 2), Duration::from_millis(1)];
+        let mut pauses = usual.chain(for_bulk.into_iter().filter(|_| is_bulk));
         let mut open = Vec::new();
         let mut permit = None;
-        for pause in FIRST_PAUSES_MS.map(Duration::from_millis).into_iter().chain(later) {
+        loop {
             open.push(Box::pin(attempt()));
+            let pause = pauses.next();
             let copy_is_due = async {
-                activity.silence(pause).await;
-                if permit.is_none() {
+                activity.silence(pause?).await;
+                if permit.is_none() && !link.is_direct() {
                     permit = self.shared.hedged.acquire().await.ok();
                 }
+                (!link.is_direct()).then_some(())
             };
             tokio::select! {
                 biased;
                 result = first_result(&mut open, is_overloaded) => return result,
-                () = copy_is_due => {}
+                Some(()) = copy_is_due => {}
             }
         }
-        unreachable!("the pauses do not end")
     }
 }
 

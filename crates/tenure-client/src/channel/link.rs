@@ -53,6 +53,8 @@ pub(super) struct Connection {
     pub(super) asking: tokio::sync::Mutex<()>,
     /// When a stream on it last got a heartbeat.
     pub(super) heartbeat_at: Mutex<Option<time::Instant>>,
+    /// A heartbeat has said that all calls reach the same member.
+    pub(super) is_direct: AtomicBool,
     /// The result of the probes, while a watch needs it.
     pub(super) has_failed: Mutex<Weak<watch::Receiver<bool>>>,
 }
@@ -101,6 +103,7 @@ impl Link {
             refuses_status: AtomicBool::new(false),
             asking: tokio::sync::Mutex::default(),
             heartbeat_at: Mutex::default(),
+            is_direct: AtomicBool::new(false),
             has_failed: Mutex::default(),
         }))
     }

@@ -276,7 +276,7 @@ impl<P: Position> ResumableStream<P> {
             let is_overloaded = |opened: &Opened<P>| {
                 opened.as_ref().is_err_and(|error| error.reason() == Some(Reason::TooManyRequests))
             };
-            let opened = client.hedged(&link, &activity, attempt, is_overloaded).await;
+            let opened = client.hedged(&link, &activity, attempt, is_overloaded, false).await;
             opened.unwrap_or_else(|| Err(link.hangs())).inspect_err(|_| client.give_up(&link))
         });
     }

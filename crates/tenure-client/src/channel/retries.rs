@@ -24,31 +24,34 @@ pub(crate) struct Rules {
     pub(super) wants_id: bool,
     /// How long the member may hold its response back. This extends the request timeout.
     pub(super) wait_ms: u32,
+    /// It may read many keys; see [`Client::hedged`](super::Client::hedged).
+    pub(super) is_bulk: bool,
 }
 
 impl From<Repeat> for Rules {
     fn from(repeat: Repeat) -> Rules {
-        Rules { repeat, is_hedged: repeat == Repeat::Harmless, wants_id: false, wait_ms: 0 }
+        Rules { repeat, is_hedged: repeat == Repeat::Harmless, wants_id: false, wait_ms: 0, is_bulk: false }
     }
 }
 
 impl Rules {
     /// For a write whose caller tolerates that a copy is applied late.
     pub(crate) const HEDGED_WRITE: Rules =
-        Rules { repeat: Repeat::Idempotent, is_hedged: true, wants_id: false, wait_ms: 0 };
+        Rules { repeat: Repeat::Idempotent, is_hedged: true, wants_id: false, wait_ms: 0, is_bulk: false };
     /// For a read that takes long on a healthy member.
     pub(crate) const LONG_READ: Rules = Rules::long_poll(0);
+    pub(crate) const BULK_READ: Rules = Rules { is_hedged: true, is_bulk: true, ..Rules::LONG_READ };
     pub(crate) const WRITE_WITH_ID: Rules = Repeat::Never.with_id();
 
     /// For a read that waits at the member until something happens.
     pub(crate) const fn long_poll(wait_ms: u32) -> Rules {
-        Rules { repeat: Repeat::Harmless, is_hedged: false, wants_id: false, wait_ms }
+        Rules { repeat: Repeat::Harmless, is_hedged: false, wants_id: false, wait_ms, is_bulk: false }
     }
 }
 
 impl Repeat {
     pub(crate) const fn with_id(self) -> Rules {
-        Rules { repeat: self, is_hedged: false, wants_id: true, wait_ms: 0 }
+        Rules { repeat: self, is_hedged: false, wants_id: true, wait_ms: 0, is_bulk: false }
     }
 }
 

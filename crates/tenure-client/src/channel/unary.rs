@@ -148,11 +148,15 @@ impl Call<'_> {
                     let asked_at = Instant::now();
                     let round = time::timeout_at(self.until, self.round(&link)).await;
                     let Err(failure) = round.unwrap_or(Err(RoundError::Silent)) else { return Ok(()) };
+                    // Another member would get this call too, and the client a new connection.
+                    let is_only_slow =
+                        matches!(failure, RoundError::Silent) && link.has_worked_since(asked_at);
                     let used_whole_timeout = last.is_none() && Instant::now() >= self.until;
                     self.classify_failure(
                         &link,
                         failure,
                         if used_whole_timeout { timeout } else { in_ms(asked_at.elapsed()) },
+                        is_only_slow,
                     )
                 }
             };
@@ -200,7 +204,7 @@ impl Call<'_> {
             (self.attempt)(channel)
         };
         let answer = if self.rules.is_hedged || self.id.is_some() {
-            client.hedged(link, &activity, attempt, is_overloaded).await
+            client.hedged(link, &activity, attempt, is_overloaded, self.rules.is_bulk).await
         } else {
             let mut answer = attempt();
             match client.unless_hung_with(link, &activity, answer.as_mut()).await {
@@ -272,27 +276,34 @@ impl Call<'_> {
             let mut maintenance = MaintenanceClient::new(link.channel.clone());
             async move { maintenance.status(Support::request()).await }
         };
-        let support = match self.client.with_copies(&Activity::default(), ask, is_overloaded).await {
-            Ok(response) => Support::of(response.metadata()),
-            Err(status) => {
-                let error = ClientError::from_status(&link.endpoint, &status, Outcome::NothingChanged);
-                let is_wrong = matches!(error, ClientError::NotGrpc { .. });
-                if error.is_transient() || self.client.logs_in_again(&error) {
-                    return Err(RoundError::Failed(status));
-                } else if is_wrong || error.refuses_token() {
-                    // This says nothing about the cluster, or about clones with a valid login.
-                    return Ok(Support::No);
+        let support =
+            match self.client.with_copies(link, &Activity::default(), ask, is_overloaded, false).await {
+                Ok(response) => Support::of(response.metadata()),
+                Err(status) => {
+                    let error = ClientError::from_status(&link.endpoint, &status, Outcome::NothingChanged);
+                    let is_wrong = matches!(error, ClientError::NotGrpc { .. });
+                    if error.is_transient() || self.client.logs_in_again(&error) {
+                        return Err(RoundError::Failed(status));
+                    } else if is_wrong || error.refuses_token() {
+                        // This says nothing about the cluster, or about clones with a valid login.
+                        return Ok(Support::No);
+                    }
+                    Support::No
                 }
-                Support::No
-            }
-        };
+            };
         link.answered();
         self.known(link).set(support);
         Ok(support)
     }
 
     /// Returns the error of a round that has taken this long, and whether another round may follow.
-    fn classify_failure(&mut self, link: &Link, failure: RoundError, after: Duration) -> (ClientError, bool) {
+    fn classify_failure(
+        &mut self,
+        link: &Link,
+        failure: RoundError,
+        after: Duration,
+        is_only_slow: bool,
+    ) -> (ClientError, bool) {
         let client = self.client;
         let endpoint = link.endpoint.clone();
         let sent_count = mem::take(&mut self.sent_count);
@@ -308,7 +319,7 @@ impl Call<'_> {
             RoundError::Silent => (ClientError::Timeout { endpoint, after, of }, leave),
             RoundError::IgnoresId => (ClientError::Unsupported { endpoint }, leave),
         };
-        if decision.leaves_member {
+        if decision.leaves_member && !is_only_slow {
             client.give_up(link);
         }
         if error.reason() == Some(Reason::LeftBehind) {

@@ -3,6 +3,7 @@
 //!
 //! A task reads the stream, and never waits for a watch. So only code that takes its updates promptly may share a stream.
 
+mod checks;
 mod watches;
 
 use std::sync::{
@@ -16,7 +17,10 @@ use tokio::{
     time,
 };
 
-use self::watches::{Listener, Sink, Watches};
+use self::{
+    checks::Checks,
+    watches::{Inbox, Listener, Sink, Watches},
+};
 use super::{Update, Watch};
 use crate::{
     channel::{Client, resumable_stream::ResumableStream},
@@ -32,6 +36,7 @@ struct Inner {
     client: Client,
     /// The task starts with the first watch, and ends with the last sender.
     commands: OnceLock<mpsc::UnboundedSender<Command>>,
+    checks: OnceLock<Checks>,
     last_id: AtomicI64,
 }
 
@@ -55,6 +60,9 @@ struct Subscription {
 pub struct SharedWatcher {
     subscription: Subscription,
     first: Option<Update>,
+    inbox: Arc<Inbox>,
+    /// Whether the caller is handling an update.
+    is_busy: bool,
     updates: mpsc::UnboundedReceiver<Result<Update, ClientError>>,
 }
 
@@ -74,6 +82,7 @@ impl Client {
         SharedStream(Arc::new(Inner {
             client: self.clone(),
             commands: OnceLock::new(),
+            checks: OnceLock::new(),
             last_id: AtomicI64::new(0),
         }))
     }
@@ -88,13 +97,17 @@ impl SharedStream {
 
     /// Like [`Client::watch`].
     pub async fn watch(&self, watch: Watch) -> Result<SharedWatcher, ClientError> {
-        let (sender, updates) = mpsc::unbounded_channel();
-        let mut watcher =
-            SharedWatcher { subscription: self.add(watch, Sink::Queue(sender)), first: None, updates };
+        let (inbox, updates) = Inbox::new();
+        let subscription = self.add(watch, Sink::Queue(Arc::clone(&inbox)));
+        let mut watcher = SharedWatcher { subscription, first: None, inbox, is_busy: false, updates };
         let after = self.0.client.options().request_timeout;
         let first = time::timeout(after, watcher.next_update()).await;
         watcher.first = Some(first.map_err(|_| self.0.client.connect_timeout_error(after))??);
         Ok(watcher)
+    }
+
+    pub(crate) fn checks(&self) -> &Checks {
+        self.0.checks.get_or_init(|| Checks::start(self.0.client.clone()))
     }
 
     fn add(&self, watch: Watch, sink: Sink) -> Subscription {
@@ -128,13 +141,25 @@ impl Drop for Subscription {
 impl SharedWatcher {
     /// Waits for events, a heartbeat, or the start of the watch on a stream. It is cancel-safe.
     pub async fn next_update(&mut self) -> Result<Update, ClientError> {
-        match self.first.take() {
-            Some(first) => Ok(first),
-            None => self.updates.recv().await.unwrap_or(Err(ClientError::SHUT_DOWN)),
+        if let Some(first) = self.first.take() {
+            return Ok(first);
         }
+        if std::mem::take(&mut self.is_busy) {
+            self.inbox.note_handled();
+        }
+        let update = self.updates.recv().await.unwrap_or(Err(ClientError::SHUT_DOWN));
+        self.is_busy = true;
+        update
     }
 
-    pub(crate) fn demand_answer(&self) {
+    /// While the caller waits for the next update, the stream's task passes heartbeats to this function instead. Waking a task for each
+    /// watch would be most of the work of an idle agent.
+    pub(crate) fn on_heartbeat(&self, handle: impl Fn(Update) + Send + 'static) {
+        self.inbox.set_shortcut(Some(Box::new(handle)));
+    }
+
+    /// Makes [`SharedWatcher::next_update`] return soon, after all events so far.
+    pub fn demand_answer(&self) {
         self.subscription.send(Command::DemandAnswer(self.subscription.id));
     }
 
@@ -142,6 +167,12 @@ impl SharedWatcher {
         let (answer, answered) = oneshot::channel();
         self.subscription.send(Command::TellIfReceiving(answer));
         answered.await.unwrap_or(false)
+    }
+}
+
+impl Drop for SharedWatcher {
+    fn drop(&mut self) {
+        self.inbox.set_shortcut(None);
     }
 }
 

@@ -15,18 +15,28 @@ const RETRY_PAUSE: RetryPause = RetryPause::new(POLL_EVERY, Duration::from_secs(
 /// The search reads all leases. So in a large cluster, agents that start together spread their searches over this time.
 const DELAY_MAX: Duration = Duration::from_secs(600);
 
+/// The plan for the search in a large cluster. In a small one, it starts at once.
+pub(super) enum Search {
+    After(Duration),
+    Never,
+}
+
 impl Local {
     /// Call it before the admission, if the cluster is large. A new node needs no search.
     pub(crate) fn postpone_search(&self, is_known_node: bool) {
-        let _ = self.search_delay.set(is_known_node.then(|| DELAY_MAX.mul_f64(rand::random())));
+        let _ = self.search.set(if is_known_node {
+            Search::After(DELAY_MAX.mul_f64(rand::random()))
+        } else {
+            Search::Never
+        });
     }
 
     /// Runs once after the start, until all leases of the node's instances belong to this agent.
     pub(crate) async fn remove_leftovers(self: Arc<Self>) {
         self.admission.until_granted().await;
-        match self.search_delay.get() {
-            Some(None) => return,
-            Some(Some(delay)) => sleep(*delay).await,
+        match self.search.get() {
+            Some(Search::Never) => return,
+            Some(Search::After(delay)) => sleep(*delay).await,
             None => {}
         }
         let mut pause = RETRY_PAUSE;

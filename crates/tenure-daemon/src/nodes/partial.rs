@@ -1,5 +1,6 @@
 //! A *partial* copy of the nodes, for an agent that follows only some services. It has the agent's own node, the first agents, and the nodes
-//! that callers have needed. The agent watches the keys of all nodes, which rarely change, and ignores the others.
+//! that callers have needed. The agent watches the keys of all nodes, and ignores the others. The watch is paced, because every
+//! agent gets every change.
 //!
 //! The first agent that can work for the whole cluster needs all nodes for that, and so keeps a whole copy.
 
@@ -36,6 +37,9 @@ const NAMES_PER_READ: usize = 64;
 
 /// How often the nodes without a listed instance are dropped.
 const DROP_EVERY: Duration = Duration::from_secs(600);
+
+/// Callers can ask for any name. So nodes are also dropped after this many were added.
+const ADDED_MAX: usize = 10_000;
 
 pub(super) struct PartialCopy {
     watcher: SharedWatcher,
@@ -82,8 +86,10 @@ impl Nodes {
             if self.catalog.is_outdated() || !self.read_named(|| self.hosts(Some(&service))).await {
                 return false;
             }
-            let index = index();
-            self.roster().complete_services.insert(service, index);
+            if self.catalog.list().of_service(&service).next().is_some() {
+                let index = index();
+                self.roster().complete_services.insert(service, index);
+            }
         }
         true
     }
@@ -107,7 +113,7 @@ impl Nodes {
         let newest = self.client.get(newest).await?;
         self.lacks_records.send_replace(prefix == NODES);
         let revision = newest.header.unwrap_or_default().revision;
-        let watcher = self.stream.watch(Watch::prefix(prefix).start_revision(revision + 1)).await?;
+        let watcher = self.stream.watch(Watch::prefix(prefix).start_revision(revision + 1).paced()).await?;
         let mut names = self.first_names(revision).await?;
         names.insert(self.local.node.name.to_lowercase());
         let keys = self.read_keys(&names, revision).await?;
@@ -131,6 +137,7 @@ impl Nodes {
     pub(super) async fn follow_partial(&self, mut copy: PartialCopy) {
         let mut wanted = self.wanted.subscribe();
         let mut drop_at = Instant::now() + DROP_EVERY;
+        let mut added_count = 0;
         let mut start_count = 1;
         while self.may_be_partial() {
             let result = tokio::select! {
@@ -146,15 +153,25 @@ impl Nodes {
                 },
                 () = async { _ = wanted.wait_for(|wanted| !wanted.is_empty()).await } => {
                     let names = self.wanted.borrow().clone();
+                    if added_count > ADDED_MAX {
+                        added_count = 0;
+                        self.drop_unused();
+                    }
+                    added_count += names.len();
                     self.add(names, copy.revision).await
                 }
                 () = copy.history.until_complete(), if !copy.history.is_complete() => {
                     self.show(BTreeSet::new(), &copy);
                     Ok(())
                 }
+                () = self.is_awaited.notified() => {
+                    copy.watcher.demand_answer();
+                    Ok(())
+                }
                 () = self.catalog.until_partial_is(false) => Ok(()),
                 () = sleep_until(drop_at) => {
                     drop_at += DROP_EVERY;
+                    added_count = 0;
                     self.drop_unused();
                     Ok(())
                 }

@@ -18,7 +18,7 @@ use tenure_state::refusal::Refusal;
 
 use super::PAGE;
 use super::lease_state_index::LeaseStateIndex;
-use crate::input::{LeaseQuery, LeaseState, PageEnd};
+use crate::input::{KeyPrefixes, LeaseQuery, LeaseState, PageEnd};
 
 /// How many leases a sorted source yields in its turn. Others yield more, because most of their leases are rejected without a lookup.
 const SORTED_STEP: usize = PAGE.records / 4;
@@ -73,6 +73,8 @@ enum Source {
     Sorted(Sorted, Option<LeaseId>),
     /// The leases of the keys with the prefix, from this key on.
     Prefix(Option<Bytes>),
+    /// The same for the prefix at this place in `key_prefixes`, and then for the later ones.
+    Prefixes(usize, Option<Bytes>),
     /// The leases whose holder has the prefix, from this holder and lease on.
     Holders(String, LeaseId),
     /// The queue for the resource, from this key on.
@@ -133,6 +135,8 @@ impl Search {
                 in_state.map(sorted),
                 names_holder.then(|| Source::Holders(holder_prefix.clone(), LeaseId(i64::MIN))),
                 (!key_prefix.is_empty() && !self.query.by_deadline).then_some(Source::Prefix(None)),
+                (self.query.key_prefixes.is_some() && !self.query.by_deadline)
+                    .then_some(Source::Prefixes(0, None)),
                 (!parent.is_none()).then(|| Source::Tree(vec![(*parent, None)])),
                 (!holder.is_empty()).then(|| sorted(Sorted::OfHolder)),
                 with_claims.then(|| sorted(Sorted::Claiming)),
@@ -162,13 +166,17 @@ impl Search {
             Source::Holders(holder, id) => self.look_at_holders(state, state_index, &holder, id),
             Source::Tree(open) => self.look_below(state, state_index, open),
             Source::Prefix(next) => {
-                let range = KeyRange::prefix(self.query.key_prefix.clone());
-                let page = state.range_page(&range, next.as_ref(), at, PAGE.records)?;
-                let leases: BTreeSet<LeaseId> = page.records.iter().map(|record| record.lease).collect();
-                for id in leases.into_iter().filter(|id| !id.is_none()) {
-                    self.consider(state, state_index, id.0, id);
-                }
-                (page.next.map(|next| Source::Prefix(Some(next))), page.looks)
+                let prefix = self.query.key_prefix.clone();
+                let (next, count) = self.look_at_keys(state, state_index, prefix, next, at)?;
+                (next.map(|next| Source::Prefix(Some(next))), count)
+            }
+            Source::Prefixes(place, next) => {
+                let prefixes = self.query.key_prefixes.clone().expect("this source needs them");
+                let prefixes = prefixes.as_slice();
+                let (next, count) =
+                    self.look_at_keys(state, state_index, prefixes[place].clone(), next, at)?;
+                let place = place + usize::from(next.is_none());
+                ((place < prefixes.len()).then_some(Source::Prefixes(place, next)), count)
             }
             Source::Queue(next) => {
                 let resource = self.query.resource.clone();
@@ -191,6 +199,23 @@ impl Search {
             None => self.sources.clear(),
         }
         Ok(())
+    }
+
+    /// Returns the key to continue with, and how many it looked at.
+    fn look_at_keys(
+        &mut self,
+        state: &State,
+        state_index: &LeaseStateIndex,
+        prefix: Bytes,
+        next: Option<Bytes>,
+        at: Revision,
+    ) -> Result<(Option<Bytes>, usize), Refusal> {
+        let page = state.range_page(&KeyRange::prefix(prefix), next.as_ref(), at, PAGE.records)?;
+        let leases: BTreeSet<LeaseId> = page.records.iter().map(|record| record.lease).collect();
+        for id in leases.into_iter().filter(|id| !id.is_none()) {
+            self.consider(state, state_index, id.0, id);
+        }
+        Ok((page.next, page.looks))
     }
 
     /// Returns the rest of the source, and how many leases it looked at.
@@ -320,7 +345,24 @@ impl Search {
             && (!self.query.caches || terms.details().cache_prefix.is_some())
             && (parent.is_none() || state.is_lease_below(id, *parent))
             && (key_prefix.is_empty() || state.sees_key_with(user, id, key_prefix))
+            && self
+                .query
+                .key_prefixes
+                .as_ref()
+                .is_none_or(|prefixes| sees_key_among(state, user, id, prefixes))
             && (!with_claims || state.lease_claim_count(id) > 0)
             && (state.sees(user, id) || is_found_if_hidden())
     }
+}
+
+/// Goes through the keys of the lease or through the prefixes, whichever are fewer.
+fn sees_key_among(state: &State, user: Option<&str>, id: LeaseId, prefixes: &KeyPrefixes) -> bool {
+    let all = prefixes.as_slice();
+    if state.lease_key_count(id) > all.len() {
+        return all.iter().any(|prefix| state.sees_key_with(user, id, prefix));
+    }
+    state
+        .lease_keys_page(id, None, all.len())
+        .iter()
+        .any(|key| prefixes.cover(key) && state.sees_key(user, key))
 }

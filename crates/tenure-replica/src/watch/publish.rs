@@ -98,12 +98,17 @@ impl Hub {
             && let Some(key) = watchers.next()
         {
             effort.spend(1);
-            if self.watchers.get(key).is_some_and(is_still_there)
-                && let Some(rest) = self.send(key, run, None, out)
-            {
+            let Some(&Watcher { next, is_paced, .. }) =
+                self.watchers.get(key).filter(|one| is_still_there(one))
+            else {
+                continue;
+            };
+            if let Some(rest) = self.send(key, run, None, out) {
                 self.leave_synced(key);
                 self.count_unsynced(key);
                 self.wait(key, rest);
+            } else if is_paced && self.watchers[key].next > next {
+                self.pause(key);
             }
         }
     }

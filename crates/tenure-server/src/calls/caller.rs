@@ -223,6 +223,10 @@ impl Caller {
         self.connection.address
     }
 
+    pub(crate) fn is_direct(&self) -> bool {
+        self.connection.is_direct.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn disconnect_time(&self, status: &Arc<PublishedStatus>) -> DisconnectTime {
         let guard = || DisconnectGuard { time: Arc::default(), published_status: Arc::clone(status) };
         Arc::clone(&self.connection.disconnect.get_or_init(guard).time)

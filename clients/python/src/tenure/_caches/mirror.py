@@ -188,7 +188,8 @@ class Mirror:
         sent_at = clock.now()
         # It is read first, so that it cannot belong to newer data than the keys.
         history_id = await self.cluster.history_id()
-        response = await self.cluster.read(etcd.RangeRequest(key=self._key_range[0], range_end=self._key_range[1]))
+        everything = etcd.RangeRequest(key=self._key_range[0], range_end=self._key_range[1])
+        response = await self.cluster.load("/etcdserverpb.KV/Range", everything, etcd.RangeResponse)
         self._history_id = history_id
         self._keys = {kv.key: key_value(kv) for kv in response.kvs}
         self._cluster_id = response.header.cluster_id

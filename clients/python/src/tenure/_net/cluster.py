@@ -32,6 +32,7 @@ ANSWER_AGE_MAX = 1.0
 REQUESTS_MAX = 64
 # In a burst, this process itself delays the answers. Asking all members would multiply its work.
 BURST_HEDGE_DELAY = 2.0
+LOAD_HEDGE_DELAY = 2.5
 # After this time without a heartbeat, the member is probed. They come every 2 s.
 HEARTBEAT_OVERDUE = 3.0
 
@@ -120,6 +121,11 @@ class Cluster:
 
     async def read(self, request: etcd.RangeRequest, limiter: Limiter | None = None) -> etcd.RangeResponse:
         return await self.call("/etcdserverpb.KV/Range", request, etcd.RangeResponse, limiter)
+
+    async def load[M: Message](self, method: str, request: Message, kind: type[M]) -> M:
+        """Like `call`, for a read of many keys. Copies of it would add most to the load of a slow cluster, so they come late."""
+        hedge_delay = min(self.timeout / 2, LOAD_HEDGE_DELAY)
+        return await self.ask(lambda member: member.call(method, request, kind), self.for_keys, hedge_delay)
 
     async def history_id(self) -> str:
         """It changes when the cluster's data is replaced. Empty if the server does not tell it, as etcd."""

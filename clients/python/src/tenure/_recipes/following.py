@@ -22,10 +22,13 @@ from ..errors import Closed, TenureError, Unavailable
 from .names import check_client
 
 _RETRY_PAUSE = 1.0
-# A watch is silent during an outage, and after the data was replaced by a backup. So the cluster is asked this often.
+# A watch is silent during an outage, and after the data was replaced by a backup. So the cluster is asked this
+# often, unless heartbeats confirm the watches.
 CHECK_PAUSE = 2.0
 # If the watches do not catch up with such a read in this time, all is read again.
 _LAG_MAX = 4.0
+# The time in a heartbeat falls behind by 1 % until the stream has a request again.
+_HEARTBEAT_AGE_MAX = 4.0
 
 
 class Feed[T]:
@@ -129,7 +132,10 @@ class Feed[T]:
         """Returns if the cluster continues with other data, or the copy stays behind. Raises if it is unreachable."""
         while True:
             await asyncio.sleep(CHECK_PAUSE)
-            sent_at = now()
+            sent_at, confirmed_at = now(), min(watch.confirmed_at for watch in watches)
+            if sent_at < confirmed_at + _HEARTBEAT_AGE_MAX:
+                self._confirm(confirmed_at)
+                continue
             try:
                 if not await self._is_rest_current():
                     return
@@ -192,7 +198,7 @@ class _Handle[T]:
 
     @property
     def age(self) -> float:
-        """The seconds since the cluster last confirmed the copy. While it is reachable, this is about 2 s at most."""
+        """The seconds since the cluster last confirmed the copy. While it is reachable, this is a few seconds at most."""
         return now() - self._feed().confirmed_at
 
     def _stop(self) -> None:

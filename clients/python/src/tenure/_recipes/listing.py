@@ -58,7 +58,7 @@ class Listing(Feed[list[Instance]]):
         # The leases come first, because a late lease that ended in between would look healthy.
         sent_at, late = now(), await self._read_late()
         reads = kv.txn([], [kv.Get(prefix, prefix=True) for prefix in (self._prefix, self._maintenance_prefix)])
-        response = await self.core.cluster.call(TXN, reads, etcd.TxnResponse)
+        response = await self.core.cluster.load(TXN, reads, etcd.TxnResponse)
         stored, maintenance = kv.result(response, response.header.revision).reads
         self._late = late
         self._stored, self._names_by_lease, self._maintenance = {}, {}, {}
@@ -77,7 +77,7 @@ class Listing(Feed[list[Instance]]):
         return {lease.id for lease in leases if lease.state == wire.LATE}
 
     async def _is_rest_current(self) -> bool:
-        """A lease becomes late without a new revision, and heartbeats do not show how far their watch has got."""
+        """A lease becomes late without a new revision."""
         before = set(self._late)
         late = await self._read_late()
         if differing := (late ^ before) & (late ^ self._late):

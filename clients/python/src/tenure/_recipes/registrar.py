@@ -83,6 +83,9 @@ class Registrar:
         # The last lease that may have been attached to the key, and the revision of the last known write.
         self._attached = 0
         self._written = 0
+        # The revision of the last read, and the watch that waits for a later change of the key.
+        self._revision = 0
+        self._watch: asyncio.Task[None] | None = None
         self._health_changed = asyncio.Event()
         self._status_changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -169,36 +172,67 @@ class Registrar:
 
     async def _run(self) -> None:
         pause = _PAUSE_MIN
-        while self.status is not Status.DEREGISTERED and self.core.runner.is_usable:
-            self._health_changed.clear()
-            try:
-                is_settled = await self._round()
-            except Closed:
-                return
-            except TenureError as error:
-                is_settled = False
-                # During an outage, the instance may still be listed.
-                if not isinstance(error, Unavailable) or self.status is Status.REGISTERING or not self._has_lease():
-                    self._tell(Status.REGISTERING, error)
-            # It asks regularly instead of watching, because a watch is silent if the cluster continues with older data.
-            await self._rest(CHECK_PAUSE if is_settled else pause)
-            pause = _PAUSE_MIN if is_settled else min(2 * pause, CHECK_PAUSE)
+        try:
+            while self.status is not Status.DEREGISTERED and self.core.runner.is_usable:
+                self._health_changed.clear()
+                # A restore causes no event. So the watch replaces the rounds only after one that began while it worked.
+                is_watched = self._is_watching() and self.core.cluster.has_heartbeats()
+                watched_from = self._revision
+                try:
+                    is_settled = await self._round()
+                except Closed:
+                    return
+                except TenureError as error:
+                    is_settled = False
+                    # During an outage, the instance may still be listed.
+                    if not isinstance(error, Unavailable) or self.status is Status.REGISTERING or not self._has_lease():
+                        self._tell(Status.REGISTERING, error)
+                if not (is_settled and self._is_watching() and self._revision >= watched_from):
+                    is_watched = False
+                    self._replace_watch(is_needed=is_settled)
+                await self._rest(CHECK_PAUSE if is_settled else pause, is_watched=is_watched)
+                pause = _PAUSE_MIN if is_settled else min(2 * pause, CHECK_PAUSE)
+        finally:
+            self._replace_watch(is_needed=False)
+
+    def _is_watching(self) -> bool:
+        return self._watch is not None and not self._watch.done()
+
+    def _replace_watch(self, *, is_needed: bool) -> None:
+        if self._watch:
+            self._watch.cancel()
+        revision = max(self._revision, self._written)
+        self._watch = asyncio.create_task(self._until_key_changes(revision)) if is_needed else None
+
+    async def _until_key_changes(self, revision: int) -> None:
+        """Also returns when the stream of the watch ends. The pauses slow down a fight with another writer."""
+        try:
+            await self.core.watches.changed([arguments.key_range(self._key, prefix=False)], revision)
+        except TenureError:
+            await asyncio.sleep(CHECK_PAUSE)
+        await asyncio.sleep(_PAUSE_MIN)
 
     def _has_lease(self) -> bool:
         return self._lease is not None and self._lease.loss() is None
 
-    async def _rest(self, seconds: float) -> None:
-        changes: list[Work[object]] = [self._health_changed.wait()]
+    async def _rest(self, seconds: float, *, is_watched: bool) -> None:
+        async def until_due() -> None:
+            await asyncio.sleep(seconds)
+            while is_watched and self.core.cluster.has_heartbeats():
+                await asyncio.sleep(seconds)
+
+        changes: list[Work[object]] = [self._health_changed.wait(), until_due()]
         if self._lease and not self._lease.loss():
             changes.append(self._lease.lost())
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await first(*changes)
+        if self._watch:
+            changes.append(asyncio.wait([self._watch]))
+        await first(*changes)
 
     async def _round(self) -> bool:
         """Returns whether the instance is listed as it should be."""
         result = await self.core.txn(kv.txn([], [kv.Get(self._key)]))
         key = next(iter(result.reads[0]), kv.KeyValue(b"", b"", 0, 0, 0, 0))
+        self._revision = result.revision
         has_lost_data = result.revision < self._written
         self._written = min(self._written, result.revision)
         reason = await self._end_of_lease(key)

@@ -302,7 +302,7 @@ class BreakResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., broken: _Optional[bool] = ...) -> None: ...
 
 class ListRequest(_message.Message):
-    __slots__ = ("ids", "resource", "holder", "key_prefix", "ended", "keys", "limit", "page", "parent", "with_claims", "state", "holder_prefix", "counts", "waiting", "ages", "contains", "caches", "by_time_left", "revisions")
+    __slots__ = ("ids", "resource", "holder", "key_prefix", "ended", "keys", "limit", "page", "parent", "with_claims", "state", "holder_prefix", "counts", "waiting", "ages", "contains", "caches", "by_time_left", "revisions", "key_prefixes")
     IDS_FIELD_NUMBER: _ClassVar[int]
     RESOURCE_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -322,6 +322,7 @@ class ListRequest(_message.Message):
     CACHES_FIELD_NUMBER: _ClassVar[int]
     BY_TIME_LEFT_FIELD_NUMBER: _ClassVar[int]
     REVISIONS_FIELD_NUMBER: _ClassVar[int]
+    KEY_PREFIXES_FIELD_NUMBER: _ClassVar[int]
     ids: _containers.RepeatedScalarFieldContainer[int]
     resource: bytes
     holder: str
@@ -341,7 +342,8 @@ class ListRequest(_message.Message):
     caches: bool
     by_time_left: bool
     revisions: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, ids: _Optional[_Iterable[int]] = ..., resource: _Optional[bytes] = ..., holder: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., ended: _Optional[bool] = ..., keys: _Optional[bool] = ..., limit: _Optional[int] = ..., page: _Optional[bytes] = ..., parent: _Optional[int] = ..., with_claims: _Optional[bool] = ..., state: _Optional[_Union[State, str]] = ..., holder_prefix: _Optional[str] = ..., counts: _Optional[bool] = ..., waiting: _Optional[bool] = ..., ages: _Optional[bool] = ..., contains: _Optional[str] = ..., caches: _Optional[bool] = ..., by_time_left: _Optional[bool] = ..., revisions: _Optional[_Iterable[int]] = ...) -> None: ...
+    key_prefixes: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, ids: _Optional[_Iterable[int]] = ..., resource: _Optional[bytes] = ..., holder: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., ended: _Optional[bool] = ..., keys: _Optional[bool] = ..., limit: _Optional[int] = ..., page: _Optional[bytes] = ..., parent: _Optional[int] = ..., with_claims: _Optional[bool] = ..., state: _Optional[_Union[State, str]] = ..., holder_prefix: _Optional[str] = ..., counts: _Optional[bool] = ..., waiting: _Optional[bool] = ..., ages: _Optional[bool] = ..., contains: _Optional[str] = ..., caches: _Optional[bool] = ..., by_time_left: _Optional[bool] = ..., revisions: _Optional[_Iterable[int]] = ..., key_prefixes: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class ListResponse(_message.Message):
     __slots__ = ("header", "leases", "next_page", "live_counts", "totals", "dates_unix_ms")

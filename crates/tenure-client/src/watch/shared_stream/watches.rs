@@ -4,8 +4,8 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     convert::Infallible,
-    mem,
-    sync::Arc,
+    fmt, mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use tenure_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
@@ -26,9 +26,63 @@ use crate::{
 #[derive(Debug)]
 pub(super) enum Sink {
     /// Its reader never pauses for longer than a few requests take.
-    Queue(mpsc::UnboundedSender<Result<Update, ClientError>>),
+    Queue(Arc<Inbox>),
     /// It needs no progress.
     Notify(Arc<Listener>),
+}
+
+pub(super) struct Inbox {
+    queue: mpsc::UnboundedSender<Result<Update, ClientError>>,
+    reader: Mutex<Reader>,
+}
+
+type Shortcut = Box<dyn Fn(Update) + Send>;
+
+#[derive(Default)]
+struct Reader {
+    /// The updates in the queue, and the one that the reader is handling.
+    unhandled_count: usize,
+    /// Gets the heartbeats that overtake no update.
+    shortcut: Option<Shortcut>,
+}
+
+impl Inbox {
+    pub(super) fn new() -> (Arc<Inbox>, mpsc::UnboundedReceiver<Result<Update, ClientError>>) {
+        let (queue, updates) = mpsc::unbounded_channel();
+        (Arc::new(Inbox { queue, reader: Mutex::default() }), updates)
+    }
+
+    fn send(&self, update: Result<Update, ClientError>) {
+        match (&mut *self.reader(), update) {
+            (Reader { unhandled_count: 0, shortcut: Some(shortcut) }, Ok(update))
+                if update.confirmed_at.is_some() =>
+            {
+                shortcut(update)
+            }
+            (reader, update) => {
+                reader.unhandled_count += 1;
+                let _ = self.queue.send(update);
+            }
+        }
+    }
+
+    pub(super) fn note_handled(&self) {
+        self.reader().unhandled_count -= 1;
+    }
+
+    pub(super) fn set_shortcut(&self, shortcut: Option<Shortcut>) {
+        self.reader().shortcut = shortcut;
+    }
+
+    fn reader(&self) -> MutexGuard<'_, Reader> {
+        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Inbox {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Inbox").finish_non_exhaustive()
+    }
 }
 
 /// Many watches can share the [`Notify`], but each has its own listener.
@@ -64,7 +118,7 @@ struct Entry {
 impl Sink {
     fn send(&self, update: Result<Update, ClientError>) {
         match self {
-            Sink::Queue(queue) => _ = queue.send(update),
+            Sink::Queue(inbox) => inbox.send(update),
             Sink::Notify(listener) => listener.0.notify_one(),
         }
     }
@@ -264,8 +318,8 @@ mod tests {
     fn three_watches() -> (Watches, [Updates; 3]) {
         let mut watches = Watches::default();
         let updates = [1, 2, 3].map(|id| {
-            let (sender, updates) = mpsc::unbounded_channel();
-            watches.add(id, Watch::key("k").start_revision(5), Sink::Queue(sender));
+            let (inbox, updates) = Inbox::new();
+            watches.add(id, Watch::key("k").start_revision(5), Sink::Queue(inbox));
             updates
         });
         watches.restart();
@@ -335,6 +389,24 @@ mod tests {
         assert_eq!(creations(&mut watches), [(1, 5)]);
         watches.handle_response(created(1)).expect("created");
         assert_eq!(creations(&mut watches), [(3, 10)]);
+    }
+
+    #[test]
+    fn a_heartbeat_takes_the_shortcut_only_if_it_overtakes_nothing() {
+        let (inbox, mut updates) = Inbox::new();
+        let (sender, mut shortcuts) = mpsc::unbounded_channel();
+        inbox.set_shortcut(Some(Box::new(move |update| _ = sender.send(Ok(update)))));
+        let send = |next_revision, confirmed_at| {
+            inbox.send(Ok(Update { events: Vec::new(), next_revision, start_count: 1, confirmed_at }));
+        };
+        let heartbeat = Some(crate::clock::Moment::FIRST);
+        for (next_revision, confirmed_at) in [(1, heartbeat), (2, None), (3, heartbeat)] {
+            send(next_revision, confirmed_at);
+        }
+        (0..2).for_each(|_| inbox.note_handled());
+        send(4, heartbeat);
+        assert_eq!(next_revisions(&mut updates), [Some(2), Some(3)]);
+        assert_eq!(next_revisions(&mut shortcuts), [Some(1), Some(4)]);
     }
 
     #[test]

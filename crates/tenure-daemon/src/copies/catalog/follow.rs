@@ -44,7 +44,7 @@ impl Catalog {
         self.list().note_first_read();
         self.missing_changed.notify_one();
         self.take_saved(service);
-        let confirmed_at = watch::Sender::new(Instant::now());
+        let is_outdated = watch::Sender::new(false);
         let has_preview = self.list().has_preview();
         let update = async {
             // It collects changes only while the history is asked, which has a time limit.
@@ -52,8 +52,9 @@ impl Catalog {
             let mut is_explained = false;
             loop {
                 let age = follower.age().await;
-                confirmed_at.send_replace(Instant::now() - age);
-                confirm(*confirmed_at.borrow());
+                confirm(Instant::now() - age);
+                let is_old = age > OUTDATED_AFTER;
+                is_outdated.send_if_modified(|was_old| mem::replace(was_old, is_old) != is_old);
                 let mut batch = mem::take(&mut next_batch);
                 if batch.is_empty() {
                     let is_idle = service.is_some() && is_explained && age <= IDLE_AGE_EVERY;
@@ -85,7 +86,7 @@ impl Catalog {
         };
         let problem = tokio::select! {
             never = update => never,
-            problem = self.until_forbidden(service, &confirmed_at) => problem,
+            problem = self.until_forbidden(service, is_outdated.subscribe()) => problem,
         };
         self.list().clear(service, &self.local);
         problem
@@ -101,16 +102,23 @@ impl Catalog {
         changes
     }
 
-    async fn until_forbidden(&self, service: Option<&str>, confirmed_at: &watch::Sender<Instant>) -> Problem {
+    async fn until_forbidden(
+        &self,
+        service: Option<&str>,
+        mut is_outdated: watch::Receiver<bool>,
+    ) -> Problem {
         loop {
-            sleep(OUTDATED_AFTER / 2).await;
-            let is_outdated = confirmed_at.borrow().elapsed() > OUTDATED_AFTER;
-            if is_outdated
+            let _ = is_outdated.wait_for(|is_outdated| *is_outdated).await;
+            let turn = self.checking_permission.lock().await;
+            let is_needed = *is_outdated.borrow();
+            if is_needed
                 && let Err(problem) = Box::pin(self.check_permission(service)).await
                 && problem.is_forbidden()
             {
                 return problem;
             }
+            drop(turn);
+            sleep(OUTDATED_AFTER / 2).await;
         }
     }
 

@@ -172,7 +172,9 @@ async fn read(
     let kinds = KINDS.map(str::to_owned).into();
     let newest = ListEventsRequest { kinds, ungrouped: true, limit: 1, ..ListEventsRequest::default() };
     let mut has_more = true;
-    if is_poll {
+    if let Some(heartbeat) = client.heartbeat() {
+        state.send_modify(|state| state.floor = heartbeat.lateness_lost_until_unix_ms);
+    } else if is_poll {
         // Only a request without a position reports all gaps.
         let kinds = KINDS.into_iter().chain(OTHER_KINDS).map(str::to_owned).collect();
         let head = client.list_events(ListEventsRequest { kinds, ..newest.clone() }).await?;

@@ -226,6 +226,23 @@ fn watchers_of_deletions_skip_the_puts_of_their_own_keys() {
 }
 
 #[test]
+fn a_paced_watcher_gets_one_batch_at_once_and_the_rest_before_the_next_heartbeat() {
+    let mut world = world();
+    world.create(1, WatchCreate { id: 7, ..one("a") });
+    world.ask(1, WatchInput::Pace { id: 7 });
+    (0..3).for_each(|_| world.put("a"));
+    check(&mut world, &["7 created at 1", "7 at 2: +a@2"]);
+    world.ask(1, WatchInput::Heartbeat);
+    check(&mut world, &["7 at 4: +a@3 +a@4", "-1 noted 4"]);
+    world.put("a");
+    world.ask(1, WatchInput::Progress);
+    world.put("a");
+    world.ask(1, WatchInput::Cancel { id: 7 });
+    check(&mut world, &["7 at 5: +a@5", "-1 noted 5", "7 at 6: +a@6", "7 cancelled at 6"]);
+    assert!(world.hub.paused.is_empty());
+}
+
+#[test]
 fn a_batch_that_is_filtered_out_sends_nothing() {
     let mut world = world();
     world.create(1, WatchCreate { puts: false, ..one("a") });

@@ -213,11 +213,14 @@ impl<R: Stream<Item = Result<pb::WatchRequest, Status>> + Unpin> Watching<R> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 let may_fragment = create.fragment;
+                let paced_id =
+                    Some(create.watch_id).filter(|id| *id != 0 && create.paced && self.heartbeats.is_some());
                 let create = watch_create(create);
                 match self.counted.charge(&create.range) {
                     Ok(charge) => {
                         self.asked.push_back(Asked { range: create.range.clone(), may_fragment, charge });
                         self.asks.send(WatchInput::Create(create));
+                        paced_id.into_iter().for_each(|id| self.asks.send(WatchInput::Pace { id }));
                     }
                     Err(status) => self.refused = Some(status),
                 }

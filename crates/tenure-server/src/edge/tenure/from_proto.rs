@@ -272,13 +272,16 @@ pub(super) fn list(request: pb::ListRequest) -> Result<LeaseQuery, Status> {
         caches,
         by_time_left,
         revisions,
+        key_prefixes,
     } = request;
+    check_count(key_prefixes.len(), "prefixes", BATCH_MAX)?;
     let only_for_live = [
         ("waiting", waiting),
         ("counts", counts),
         ("caches", caches),
         ("by_time_left", by_time_left),
         ("revisions", !revisions.is_empty()),
+        ("key_prefixes", !key_prefixes.is_empty()),
     ];
     if let Some((field, _)) = only_for_live.into_iter().find(|(_, is_set)| *is_set && ended) {
         return Err(invalid(format!("{field} cannot be combined with ended")));
@@ -300,6 +303,7 @@ pub(super) fn list(request: pb::ListRequest) -> Result<LeaseQuery, Status> {
         revisions: revisions.into_iter().map(Revision).collect(),
         state: lease_state(state, ended)?,
         key_prefix,
+        key_prefixes: (!key_prefixes.is_empty()).then(|| KeyPrefixes::new(key_prefixes)),
         parent: LeaseId(parent),
         with_claims,
         waiting,

@@ -20,6 +20,7 @@ pub(super) struct Heartbeats {
     /// The last confirmation, until it is sent.
     unsent: Option<Confirmation>,
     clock: ClientClock,
+    is_direct: bool,
 }
 
 /// The client's clock had reached `ms` by `read_at`.
@@ -44,7 +45,12 @@ impl Heartbeats {
     pub(super) fn start(ctx: &Context, caller: &Caller, clock: ClientClock) -> Heartbeats {
         // Linux gives outgoing connections even ports.
         let group_key = caller.address().map_or(0, |address| u32::from(address.port() / 2));
-        Heartbeats { confirmations: ctx.confirmations(group_key), unsent: None, clock }
+        Heartbeats {
+            confirmations: ctx.confirmations(group_key),
+            unsent: None,
+            clock,
+            is_direct: caller.is_direct(),
+        }
     }
 
     pub(super) fn set_clock(&mut self, clock: ClientClock) {
@@ -69,6 +75,7 @@ impl Heartbeats {
             confirmed_at_ms: self.clock.at(confirmation.began_at),
             compact_revision: status.compacted(),
             lateness_lost_until_unix_ms: status.lateness_lost_until_unix_ms(),
+            is_direct: self.is_direct,
         })
     }
 }

@@ -216,6 +216,7 @@ fn all_conditions_of_a_list_are_kept() {
         caches: false,
         by_time_left: false,
         revisions: Vec::new(),
+        key_prefixes: Vec::new(),
         ids: vec![3],
         resource: "locks/a".into(),
         holder: "h".to_owned(),

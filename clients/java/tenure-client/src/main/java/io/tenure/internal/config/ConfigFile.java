@@ -53,15 +53,32 @@ public final class ConfigFile {
         return Clock.fromMillis(Math.max(System.currentTimeMillis() - Files.getLastModifiedTime(path).toMillis(), 0));
     }
 
+    /** Says whether the file has this version. It may run beside the other methods. */
+    boolean has(ConfigView config) {
+        try {
+            return Files.isRegularFile(path) && hasContent(contentOf(config));
+        } catch (IOException e) {
+            return false;
+        }
+    }
+
+    private boolean hasContent(byte[] content) throws IOException {
+        return Files.size(path) == content.length && Arrays.equals(Files.readAllBytes(path), content);
+    }
+
+    private static byte[] contentOf(ConfigView config) {
+        return (encode(config) + "\n").getBytes(UTF_8);
+    }
+
     /** Writes the file unless it has this content. */
     public void save(ConfigView config) {
-        byte[] content = (encode(config) + "\n").getBytes(UTF_8);
+        byte[] content = contentOf(config);
         try {
             if (!Files.exists(path)) {
                 replace(path, content);
             } else if (!Files.isRegularFile(path)) {
                 throw new IOException("it is not a regular file");
-            } else if (Files.size(path) != content.length || !Arrays.equals(Files.readAllBytes(path), content)) {
+            } else if (!hasContent(content)) {
                 replace(path.toRealPath(), content);
             }
             hasWarned = false;

@@ -41,7 +41,7 @@ final class ConfigFollower implements ConfigReader {
     private CompletableFuture<Void> replaced = Futures.done();
     private volatile @Nullable Config latest;
     private volatile @Nullable RuntimeException problem;
-    /** When the last read was sent that returned the latest version. */
+    /** When the latest version was last known to be current. */
     private volatile long confirmedAt;
 
     ConfigFollower(Core core, String set, @Nullable ConfigFile file) {
@@ -49,7 +49,7 @@ final class ConfigFollower implements ConfigReader {
         this.set = set;
         this.file = file;
         observers = new Observers(core.loop);
-        rounds = new Rounds(core, this::update, this::failed);
+        rounds = new Rounds(core, this::update, this::failed, this::confirmed);
         closer = core.loop.onClose(() -> {
             close();
             return Futures.done();
@@ -100,6 +100,20 @@ final class ConfigFollower implements ConfigReader {
                 rounds.wake();
             }
         });
+    }
+
+    private void confirmed(long time) {
+        Chain current = chain;
+        ConfigFile target = file;
+        confirmedAt = time;
+        if (current != null && target != null) {
+            // The next round writes it again.
+            core.loop.offload(() -> target.has(current.config())).thenAccept(isSaved -> {
+                if (!isSaved) {
+                    rounds.wake();
+                }
+            });
+        }
     }
 
     private void show(ConfigView config) {

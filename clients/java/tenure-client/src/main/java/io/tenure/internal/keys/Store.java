@@ -62,7 +62,8 @@ public final class Store {
     }
 
     private void loadPage(RangeRequest.Builder range, RangeResponse.Builder all, CompletableFuture<RangeResponse> result) {
-        Futures.when(cluster.call(range.getLimit() == 1 ? Rpc.RANGE : PAGE, range.build()), page -> {
+        Rpc<RangeRequest, RangeResponse> rpc = range.getLimit() == 1 ? Rpc.RANGE : PAGE;
+        Futures.when(range.getLimit() > FIRST_PAGE_KEYS ? cluster.load(rpc, range.build()) : cluster.call(rpc, range.build()), page -> {
             if (!all.hasHeader()) {
                 all.setHeader(page.getHeader()).setCount(page.getCount());
             }

@@ -93,6 +93,9 @@ public final class Watches implements Subscription {
     private CompletableFuture<Long> nextResponse = new CompletableFuture<>();
     private long openedAt;
     private long heartbeatDue;
+    /** When the current stream got its first heartbeat, and the time in the last one that covered all watches. */
+    private long firstHeartbeatAt = Long.MAX_VALUE;
+    private long confirmedAt = Long.MIN_VALUE;
     /** A ping is never sent together with another create request, because their refusals look the same. */
     private boolean isPinging;
     private long lastId;
@@ -118,6 +121,14 @@ public final class Watches implements Subscription {
         }
         sendUnsent();
         return () -> cancel(entry);
+    }
+
+    /**
+     * Returns a time up to which the watches have reported all changes, or {@code Long.MIN_VALUE}. It needs one stream with heartbeats since
+     * before a read, because the data may be replaced between two streams.
+     */
+    public long confirmedAfter(long readAt) {
+        return firstHeartbeatAt <= readAt ? confirmedAt : Long.MIN_VALUE;
     }
 
     private void cancel(Entry entry) {
@@ -251,6 +262,7 @@ public final class Watches implements Subscription {
         public void opened(Stream<WatchRequest, WatchResponse> opened) {
             stream = opened;
             openedAt = Clock.now();
+            firstHeartbeatAt = Long.MAX_VALUE;
             isPinging = false;
             creating.clear();
             created.clear();
@@ -277,6 +289,10 @@ public final class Watches implements Subscription {
             dispatch(response);
             if (response.hasHeartbeat()) {
                 heartbeatDue = Clock.now() + Cluster.HEARTBEAT_OVERDUE;
+                firstHeartbeatAt = Math.min(firstHeartbeatAt, Clock.now());
+                if (created.size() == entries.size()) {
+                    confirmedAt = Math.min(Clock.fromMillis(response.getHeartbeat().getConfirmedAtMs()), Clock.now());
+                }
                 cluster.noteHeartbeat();
             }
             if (confirms && refused.isEmpty()) {

@@ -35,6 +35,11 @@ public final class CallTimeouts {
         return new CallTimeouts(Math.min(HEDGE_DELAY, hedgeDelayMax), hedgeDelayMax, timeout, false);
     }
 
+    /** For a read of many keys. Copies of it would add most to the load of a slow cluster, so they come late. */
+    static CallTimeouts ofLoad(long timeout) {
+        return new CallTimeouts(Math.min(timeout / 2, 2500 * MILLISECOND), 0, timeout, false);
+    }
+
     /** For a message on the connection for renewals. */
     public static CallTimeouts ofRenewal(long hedgeDelay, long timeout) {
         return new CallTimeouts(hedgeDelay, 0, timeout, true);

@@ -70,6 +70,12 @@ public final class Cluster {
         return limiter.pass(left -> newHedgedCall(CallTimeouts.ofCall(left, Clock.FOREVER), attempt).runAndCancelLosers());
     }
 
+    /** Like {@link #call(Rpc, Object)}, for a read of many keys. */
+    public <Q, R> CompletableFuture<R> load(Rpc<Q, R> rpc, Q request) {
+        Attempt<R> attempt = connection -> connection.send(rpc, request, timeout);
+        return limiter.pass(left -> newHedgedCall(CallTimeouts.ofLoad(left), attempt).runAndCancelLosers());
+    }
+
     public <T> CompletableFuture<T> call(Attempt<T> attempt) {
         return call(Clock.FOREVER, attempt);
     }

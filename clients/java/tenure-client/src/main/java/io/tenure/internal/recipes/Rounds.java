@@ -11,9 +11,13 @@ import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
+import java.util.function.LongConsumer;
 import java.util.function.Supplier;
 
-/** Repeats an operation after each change, and also every few seconds, because a watch shows neither an outage nor a restore. */
+/**
+ * Repeats an operation after each change. Without heartbeats, it also does so every few seconds, because a watch then shows neither an outage
+ * nor a restore.
+ */
 public final class Rounds implements Subscription {
     private static final long INTERVAL = 5 * SECOND;
     /** Keeps a fight with another writer from flooding the cluster. */
@@ -23,16 +27,19 @@ public final class Rounds implements Subscription {
     private final Core core;
     private final Supplier<CompletableFuture<Void>> round;
     private final Consumer<RuntimeException> failed;
+    /** Gets a time at which the result of the last round was still current. */
+    private final LongConsumer confirmed;
     private CompletableFuture<Void> due = new CompletableFuture<>();
     private Subscription repair = () -> {};
     /** Steps from before a repair must not continue beside the new ones. */
     private int repairCount;
     private boolean isClosed;
 
-    public Rounds(Core core, Supplier<CompletableFuture<Void>> round, Consumer<RuntimeException> failed) {
+    public Rounds(Core core, Supplier<CompletableFuture<Void>> round, Consumer<RuntimeException> failed, LongConsumer confirmed) {
         this.core = core;
         this.round = round;
         this.failed = failed;
+        this.confirmed = confirmed;
     }
 
     /** Call it once. */
@@ -57,16 +64,29 @@ public final class Rounds implements Subscription {
         if (isClosed || repairCount != repairsBefore) {
             return;
         }
-        long earliest = Clock.now() + SPACING;
+        long began = Clock.now();
+        long earliest = began + SPACING;
         due = new CompletableFuture<>();
         Futures.when(Futures.start(round).thenCompose(done -> {
-            core.loop.unless(due, INTERVAL, this::wake);
+            wakeUnlessConfirmed(began);
             return due;
         }), woken -> runAfter(Math.max(earliest - Clock.now(), 0), repairsBefore), error -> {
             wake();
             if (!isClosed) {
                 failed.accept(error);
                 runAfter(ERROR_PAUSE, repairsBefore);
+            }
+        });
+    }
+
+    private void wakeUnlessConfirmed(long roundBegan) {
+        core.loop.unless(due, INTERVAL, () -> {
+            long confirmedAt = core.watches.confirmedAfter(roundBegan);
+            if (confirmedAt > Clock.now() - INTERVAL) {
+                confirmed.accept(confirmedAt);
+                wakeUnlessConfirmed(roundBegan);
+            } else {
+                wake();
             }
         });
     }

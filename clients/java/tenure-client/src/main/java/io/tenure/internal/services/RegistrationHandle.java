@@ -71,7 +71,7 @@ final class RegistrationHandle implements Registration {
         Arguments.require(size <= VALUE_BYTES_MAX, "the tags and metadata need " + size + " bytes; the limit is " + VALUE_BYTES_MAX);
         lease = new InstanceLease(core, GrantSpec.of(service.lease.toBuilder().setHolder(service.name + "/" + id)), this::failed);
         registrar = new Registrar(core, service, id, lease);
-        rounds = new Rounds(core, this::round, this::failed);
+        rounds = new Rounds(core, this::round, this::failed, time -> {});
         for (CheckSpec check : service.checks) {
             checkers.add(new Checker(loop, check, service, this::healthChanged));
         }
