@@ -27,8 +27,11 @@ use crate::{
     stats::each, target::Target,
 };
 
-/// So many agents start, read their services, or stop at the same time.
+/// So many agents start or stop at the same time.
 const CONCURRENT_AGENTS: usize = 32;
+
+/// So many agents read their services at the same time. More would only delay the renewals of the others.
+const READING_AGENTS: usize = 6;
 
 /// The default of `--max-txn-ops`.
 const PUTS_PER_TXN: usize = 128;
@@ -38,7 +41,8 @@ const FILES_PER_AGENT: u64 = 6;
 
 /// For a step of the start, and for the last changes to arrive.
 const WAIT_MAX: Duration = Duration::from_secs(60);
-const WAIT_PAUSE: Duration = Duration::from_millis(100);
+const COUNT_PAUSE: Duration = Duration::from_millis(500);
+const WAIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// Work that follows the start, such as the first check of the members, ends in this time.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(15);
@@ -132,7 +136,7 @@ async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> R
     progress.say("reading the services".to_owned());
     let deliveries = SharedDeliveries::default();
     let mut queries = JoinSet::new();
-    for (first, some) in (0..).step_by(CONCURRENT_AGENTS).zip(agents.chunks(CONCURRENT_AGENTS)) {
+    for (first, some) in (0..).step_by(READING_AGENTS).zip(agents.chunks(READING_AGENTS)) {
         for (number, agent) in (first..).zip(some) {
             follow(&layout, number, agent, &deliveries, &mut queries);
         }
@@ -277,7 +281,11 @@ async fn change(layout: &Layout<'_>, client: &Client, deliveries: &SharedDeliver
         progress.add(1);
     };
     due.for_each_concurrent(rate as usize, write).await;
-    let _ = wait_until("all changes have arrived", || deliveries.lock().missing_count() == 0).await;
+    // Counting holds the lock that the agents need, so it is done rarely.
+    let ends_at = Instant::now() + WAIT_MAX;
+    while deliveries.lock().missing_count() > 0 && Instant::now() < ends_at {
+        sleep(COUNT_PAUSE).await;
+    }
 }
 
 /// How many of the agents' instances are missing, or were registered again after this revision.

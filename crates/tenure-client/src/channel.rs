@@ -25,6 +25,7 @@ mod home;
 mod link;
 mod liveness;
 mod login;
+mod patience;
 mod recent;
 pub(crate) mod renewal_stream;
 pub(crate) mod resumable_stream;
@@ -69,6 +70,7 @@ use heartbeat::Heartbeat;
 use home::Home;
 use link::Connection;
 use login::Account;
+use patience::Patience;
 use recent::Recent;
 use write_id::KnownSupport;
 
@@ -121,6 +123,7 @@ struct Shared {
     write_id_support: Vec<KnownSupport>,
     /// Limits the number of hedged calls; see `hedge.rs`.
     hedged: Semaphore,
+    patience: Patience,
     /// The last one on any stream.
     heartbeat: watch::Sender<Option<Heartbeat>>,
 }
@@ -281,6 +284,7 @@ impl Client {
             recent,
             write_id_support,
             hedged: Semaphore::new(hedge::HEDGED_COUNT_MAX),
+            patience: Patience::default(),
             heartbeat: watch::Sender::new(None),
         };
         Ok(Client {
@@ -396,7 +400,7 @@ impl Client {
             let ended = if to_try.is_empty() {
                 first.await
             } else {
-                match time::timeout(HEDGE_DELAY, first).await {
+                match time::timeout(HEDGE_DELAY * shared.patience.factor(), first).await {
                     Ok(ended) => ended,
                     Err(_) => continue,
                 }
@@ -419,7 +423,8 @@ impl Client {
     async fn dial(&self, index: usize) -> Result<Link, Explanation> {
         let endpoints = &self.shared.endpoints;
         // Boxed, because it is large, and would be part of the future of every watch and lock.
-        let link = Box::pin(Link::connect(&endpoints[index], index, endpoints.len() > 1));
+        let link =
+            Box::pin(Link::connect(&endpoints[index], index, endpoints.len() > 1, &self.shared.patience));
         // tonic's own connect timeout does not cover unix sockets.
         self.within_dial_timeout(link).await
     }
@@ -428,7 +433,7 @@ impl Client {
         &self,
         link: impl Future<Output = Result<Link, Explanation>>,
     ) -> Result<Link, Explanation> {
-        let within = self.shared.options.dial_timeout;
+        let within = self.shared.options.dial_timeout * self.shared.patience.factor();
         time::timeout(within, link)
             .await
             .unwrap_or_else(|_| Err(format!("no answer within {within:?}").into()))

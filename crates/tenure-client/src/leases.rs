@@ -367,6 +367,12 @@ impl Renewals {
         self
     }
 
+    /// For leases that have two more timeouts left; see [`RenewalStream::is_patient`].
+    pub(crate) fn patient(mut self) -> Renewals {
+        self.stream.is_patient = true;
+        self
+    }
+
     /// Says that the renewals run on a timer, and that nobody waits for them. The server may then delay each call of [`Renewals::renew`] by
     /// 2 % of `shortest_ttl`, at most 200 ms, so that many clients share one fsync. By default, and after an error, it commits at once.
     pub fn in_background(self, shortest_ttl: Duration) -> Renewals {

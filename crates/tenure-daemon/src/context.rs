@@ -105,8 +105,10 @@ impl Context {
     ) -> Result<Context, StartError> {
         // It has its own connection, so renewals never wait behind a large response.
         let renewals = client.with_request_timeout(client.options().request_timeout);
-        client.start_at_home();
-        renewals.start_at_home();
+        for client in [&client, &renewals] {
+            client.start_at_home();
+            client.be_patient();
+        }
         let services = Services::with_group(client.clone(), renewals.lease_group())
             .supervise_checks(settings.supervisor.clone());
         let local = Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?);

@@ -62,7 +62,9 @@ impl KeyPoll {
             time::sleep(POLL_INTERVAL).await;
             let Some(mut rest) = self.take() else { return };
             let is_watched = self.watch(&rest, &mut watches, &changed);
-            if changed.notified().now_or_never().is_none() && is_watched && self.client.heartbeat().is_some()
+            if changed.notified().now_or_never().is_none()
+                && is_watched
+                && self.client.recent_heartbeat().is_some()
             {
                 self.lock().get_or_insert_default().append(&mut rest);
             }

@@ -5,7 +5,7 @@
 //!
 //! A renewal says how long the server may delay it, so that it shares an fsync with others. Its retries and copies allow no delay.
 
-use std::{fmt::Debug, future, time::Duration};
+use std::{fmt::Debug, future, ops::Range, time::Duration};
 
 use tenure_proto::etcdserverpb::ResponseHeader;
 use tokio::{sync::mpsc, task::JoinSet, time};
@@ -27,6 +27,10 @@ use crate::{
 const HEDGE_DELAYS_PER_TIMEOUT: u32 = 6;
 const HEDGE_DELAY_MIN: Duration = Duration::from_millis(10);
 const HEDGE_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The hedge delay of a patient stream is a random part of its timeout, which counts at most this much.
+const PATIENT_SHARES: Range<f64> = 0.55..0.75;
+const PATIENT_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 /// The first pause after an error, while copies are open.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -84,6 +88,9 @@ pub(crate) struct RenewalStream<R: Renewal> {
     open: Option<Open<R>>,
     /// How soon answers are needed, if that is less than the time for which the caller waits.
     pub(crate) needed_within: Duration,
+    /// The first attempt of a renewal stays alone for most of its timeout. Thousands of agents would otherwise answer a short stall of their
+    /// member with new connections to all others.
+    pub(crate) is_patient: bool,
     is_settled: bool,
     /// The last renewal failed, so the next one is a retry.
     has_failed: bool,
@@ -112,6 +119,7 @@ impl<R: Renewal> RenewalStream<R> {
             cluster,
             open: None,
             needed_within: Duration::MAX,
+            is_patient: false,
             is_settled: true,
             has_failed: false,
         }
@@ -125,9 +133,15 @@ impl<R: Renewal> RenewalStream<R> {
     ) -> Result<(Moment, R::Answer), ClientError> {
         let mut renewal = if self.has_failed { renewal.without_delay() } else { renewal };
         let server_delay = renewal.delay();
-        let hedge_delay = hedge_delay(timeout.min(self.needed_within), server_delay);
-        // With a single endpoint, the pairs take the place of the copies for the other members.
         let is_single = self.client.endpoints().count() == 1;
+        let hedge_delay = if self.is_patient && !self.has_failed && !is_single {
+            timeout.min(PATIENT_TIMEOUT_MAX).mul_f64(rand::random_range(PATIENT_SHARES))
+        } else {
+            hedge_delay(timeout.min(self.needed_within), server_delay)
+        };
+        let patience = if self.is_patient && !is_single { self.client.shared.patience.factor() } else { 1 };
+        let (hedge_delay, timeout) = (hedge_delay * patience, timeout * patience);
+        // With a single endpoint, the pairs take the place of the copies for the other members.
         let pair_delay = if is_single { hedge_delay.max(PAIR_DELAY_MIN) } else { hedge_delay + PAIR_DELAY };
         let hedge_delay = self.client.hedge_delay(hedge_delay);
         // Taken out: if the caller stops waiting, the next renewal must not get the answer to this one.
@@ -179,6 +193,7 @@ impl<R: Renewal> RenewalStream<R> {
             self.client.give_up(link);
         }
         let Answered { open, sent_at, answer } = answered?;
+        self.client.shared.patience.note_answer();
         self.open = Some(open);
         Ok((sent_at, answer))
     }

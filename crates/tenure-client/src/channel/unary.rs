@@ -149,8 +149,9 @@ impl Call<'_> {
                     let round = time::timeout_at(self.until, self.round(&link)).await;
                     let Err(failure) = round.unwrap_or(Err(RoundError::Silent)) else { return Ok(()) };
                     // Another member would get this call too, and the client a new connection.
-                    let is_only_slow =
-                        matches!(failure, RoundError::Silent) && link.has_worked_since(asked_at);
+                    let is_only_slow = matches!(failure, RoundError::Silent)
+                        && (link.has_worked_since(asked_at)
+                            || client.silence().is_some() && client.shared.patience.factor() > 1);
                     let used_whole_timeout = last.is_none() && Instant::now() >= self.until;
                     self.classify_failure(
                         &link,
@@ -230,6 +231,7 @@ impl Call<'_> {
             }
         };
         link.answered();
+        client.shared.patience.note_answer();
         if self.id.is_some() {
             self.known(link).set(Support::of(&headers));
         }

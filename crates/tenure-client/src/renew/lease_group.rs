@@ -99,7 +99,7 @@ impl LeaseGroup {
     async fn renew(self, batch: Arc<Batch>) {
         let ttl = if batch.ttl.is_zero() { CHILD_CHECK_INTERVAL * RENEWALS_PER_TTL } else { batch.ttl };
         let client = self.client.with_lease_secret(&batch.secret);
-        let new_stream = || Renewals::new(&client, ttl / RENEWALS_PER_TTL).in_background(ttl);
+        let new_stream = || Renewals::new(&client, ttl / RENEWALS_PER_TTL).in_background(ttl).patient();
         let mut renewals = new_stream();
         let mut pause = renew_after(ttl);
         let mut began = Moment::now();

@@ -1,9 +1,12 @@
 //! The heartbeats of watch streams, which replace the polls of clients.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tenure_agent::config::ConfigSet;
-use tenure_client::{Put, Watch};
+use tenure_client::{
+    Put, Watch,
+    leases::{ListRequest, NewLease},
+};
 use tenure_testkit::{TestCluster, eventually, simulate};
 use tokio::time::sleep;
 
@@ -75,6 +78,25 @@ fn a_member_without_a_quorum_confirms_nothing() {
             sleep(SECOND).await;
             assert!(cache.get("k").await.unwrap().age >= seconds * SECOND);
         }
+    });
+}
+
+#[test]
+fn a_list_of_leases_takes_several_key_prefixes() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let admin = cluster.admin();
+        let mut ids = Vec::new();
+        for keys in [&["a/1"][..], &["b/1"], &["c/1"], &["b/2", "b/3", "c/2"], &[]] {
+            let id = admin.grant_any(NewLease { ttl_ms: 60_000, ..NewLease::default() }).await.unwrap().id;
+            for key in keys {
+                admin.put(Put::new(*key, "").lease(id)).await.unwrap();
+            }
+            ids.push(id.0);
+        }
+        let request = ListRequest { key_prefixes: vec!["c/".into(), "a/".into()], ..ListRequest::default() };
+        let listed = admin.list_leases(request).await.unwrap().leases;
+        assert_eq!(BTreeSet::from_iter(listed.iter().map(|lease| lease.id)), [ids[0], ids[2], ids[3]].into());
     });
 }
 

@@ -179,6 +179,9 @@ impl Reader {
         if let Some(known) = self.may_be_etcd {
             return Ok(known);
         }
+        if self.client.heartbeat().is_some() {
+            return Ok(false);
+        }
         match self.client.last_change(self.prefix.clone()).await {
             Err(error) if error.is_transient() => Err(error),
             answer => Ok(*self.may_be_etcd.insert(answer.is_err())),

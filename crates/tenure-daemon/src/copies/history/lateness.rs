@@ -79,7 +79,10 @@ impl Lateness {
         };
         let mut pause = FIRST_PAUSE;
         while !is_done(&state.borrow()) {
-            self.must_read.notify_one();
+            // Until then, the first read is on its way.
+            if self.has_timeline().is_some() {
+                self.must_read.notify_one();
+            }
             let _ = timeout(pause, state.wait_for(&mut is_done)).await;
             pause *= 2;
         }

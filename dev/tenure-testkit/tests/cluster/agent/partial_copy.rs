@@ -252,6 +252,33 @@ fn an_idle_agent_sends_little_besides_its_renewals() {
 }
 
 #[test]
+fn a_reconnect_checks_all_services_with_a_few_requests() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        for number in 0..10 {
+            ids(&agent, &format!("s{number}")).await;
+        }
+        sleep(30 * SECOND).await;
+        let read_count = async || {
+            let mut count = 0.0;
+            for method in [r#"Range""#, r#"Txn""#, r#"Status""#, r#"List",grpc_service="tenure.v1.Leases"#] {
+                count +=
+                    total(&cluster, &format!(r#"grpc_server_msg_received_total{{grpc_method="{method}"#))
+                        .await;
+            }
+            count
+        };
+        let before = read_count().await;
+        cluster.disconnect("z");
+        put(&cluster, "s1/2").await;
+        wait_for_ids(&agent, "s1", &["1", "2"]).await;
+        sleep(3 * SECOND).await;
+        let count = read_count().await - before;
+        assert!(count < 20.0, "{count} requests for 20 caches");
+    });
+}
+
+#[test]
 fn a_reconnect_reads_only_the_late_leases_and_notices_those_that_have_recovered() {
     simulate(async || {
         let (cluster, _first, agent) = start(1).await;

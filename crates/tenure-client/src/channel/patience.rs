@@ -1,0 +1,68 @@
+//! Lengthens the time limits of a client whose new connections do not help. If members are overloaded, each seems to hang. Thousands of agents
+//! that keep moving between them would leave them no time for anything but handshakes.
+//!
+//! Only established connections count, so a network outage does not slow the recovery from it.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+use super::Client;
+
+/// The limits double after so many connections without an answer to a request. That is enough to try each member of a usual cluster.
+const CONNECTIONS_PER_STEP: u32 = 3;
+const STEPS_MAX: u32 = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct Patience {
+    is_on: AtomicBool,
+    /// The connections that were opened lately. Each answer halves it.
+    connection_count: AtomicU32,
+}
+
+impl Patience {
+    /// By how much to multiply a time limit.
+    pub(super) fn factor(&self) -> u32 {
+        1 << STEPS_MAX.min(self.connection_count.load(Ordering::Relaxed) / CONNECTIONS_PER_STEP)
+    }
+
+    pub(super) fn note_connection(&self) {
+        if self.is_on.load(Ordering::Relaxed) {
+            let count_max = 2 * STEPS_MAX * CONNECTIONS_PER_STEP;
+            self.connection_count
+                .update(Ordering::Relaxed, Ordering::Relaxed, |count| count_max.min(count + 1));
+        }
+    }
+
+    /// The check of a new connection does not count.
+    pub(super) fn note_answer(&self) {
+        if self.connection_count.load(Ordering::Relaxed) > 0 {
+            self.connection_count.update(Ordering::Relaxed, Ordering::Relaxed, |count| count / 2);
+        }
+    }
+}
+
+impl Client {
+    /// Makes this client wait longer for members if new connections do not help. This is for the agent.
+    #[doc(hidden)]
+    pub fn be_patient(&self) {
+        self.shared.patience.is_on.store(true, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_grow_with_useless_connections_and_shrink_with_answers() {
+        let patience = Patience::default();
+        (0..10).for_each(|_| patience.note_connection());
+        assert_eq!(patience.factor(), 1, "it is off");
+        patience.is_on.store(true, Ordering::Relaxed);
+        let after = |count, note: fn(&Patience)| {
+            (0..count).for_each(|_| note(&patience));
+            patience.factor()
+        };
+        assert_eq!([2, 1, 3, 100].map(|count| after(count, Patience::note_connection)), [1, 2, 4, 4]);
+        assert_eq!([1, 1, 1].map(|count| after(count, Patience::note_answer)), [4, 2, 1]);
+    }
+}
