@@ -25,11 +25,11 @@ mod home;
 mod link;
 mod liveness;
 mod login;
-mod patience;
 mod recent;
 pub(crate) mod renewal_stream;
 pub(crate) mod resumable_stream;
 mod retries;
+mod timeout_backoff;
 mod unary;
 mod write_id;
 
@@ -70,8 +70,8 @@ use heartbeat::Heartbeat;
 use home::Home;
 use link::Connection;
 use login::Account;
-use patience::Patience;
 use recent::Recent;
+use timeout_backoff::TimeoutBackoff;
 use write_id::KnownSupport;
 
 /// If an endpoint has not answered after this time, the next one is tried in parallel. The first that answers is used.
@@ -123,7 +123,7 @@ struct Shared {
     write_id_support: Vec<KnownSupport>,
     /// Limits the number of hedged calls; see `hedge.rs`.
     hedged: Semaphore,
-    patience: Patience,
+    timeout_backoff: TimeoutBackoff,
     /// The last one on any stream.
     heartbeat: watch::Sender<Option<Heartbeat>>,
 }
@@ -284,7 +284,7 @@ impl Client {
             recent,
             write_id_support,
             hedged: Semaphore::new(hedge::HEDGED_COUNT_MAX),
-            patience: Patience::default(),
+            timeout_backoff: TimeoutBackoff::default(),
             heartbeat: watch::Sender::new(None),
         };
         Ok(Client {
@@ -400,7 +400,7 @@ impl Client {
             let ended = if to_try.is_empty() {
                 first.await
             } else {
-                match time::timeout(HEDGE_DELAY * shared.patience.factor(), first).await {
+                match time::timeout(HEDGE_DELAY * shared.timeout_backoff.factor(), first).await {
                     Ok(ended) => ended,
                     Err(_) => continue,
                 }
@@ -423,8 +423,12 @@ impl Client {
     async fn dial(&self, index: usize) -> Result<Link, Explanation> {
         let endpoints = &self.shared.endpoints;
         // Boxed, because it is large, and would be part of the future of every watch and lock.
-        let link =
-            Box::pin(Link::connect(&endpoints[index], index, endpoints.len() > 1, &self.shared.patience));
+        let link = Box::pin(Link::connect(
+            &endpoints[index],
+            index,
+            endpoints.len() > 1,
+            &self.shared.timeout_backoff,
+        ));
         // tonic's own connect timeout does not cover unix sockets.
         self.within_dial_timeout(link).await
     }
@@ -433,7 +437,7 @@ impl Client {
         &self,
         link: impl Future<Output = Result<Link, Explanation>>,
     ) -> Result<Link, Explanation> {
-        let within = self.shared.options.dial_timeout * self.shared.patience.factor();
+        let within = self.shared.options.dial_timeout * self.shared.timeout_backoff.factor();
         time::timeout(within, link)
             .await
             .unwrap_or_else(|_| Err(format!("no answer within {within:?}").into()))

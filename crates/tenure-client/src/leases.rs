@@ -367,9 +367,9 @@ impl Renewals {
         self
     }
 
-    /// For leases that have two more timeouts left; see [`RenewalStream::is_patient`].
-    pub(crate) fn patient(mut self) -> Renewals {
-        self.stream.is_patient = true;
+    /// For leases that have two more timeouts left; see [`RenewalStream::hedges_late`].
+    pub(crate) fn with_late_hedging(mut self) -> Renewals {
+        self.stream.hedges_late = true;
         self
     }
 

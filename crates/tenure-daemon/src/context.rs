@@ -107,7 +107,7 @@ impl Context {
         let renewals = client.with_request_timeout(client.options().request_timeout);
         for client in [&client, &renewals] {
             client.start_at_home();
-            client.be_patient();
+            client.back_off_timeouts();
         }
         let services = Services::with_group(client.clone(), renewals.lease_group())
             .supervise_checks(settings.supervisor.clone());

@@ -34,6 +34,10 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before another attempt to read all keys.
 const LOAD_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
 
+/// A member that tells its uptime also sends heartbeats. If the first one is late, the member is probably busy with clients that have just
+/// reconnected. But behind a proxy, the stream can lead to another member.
+const FIRST_HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(20);
+
 /// The watch of a cache.
 pub(super) enum Feed {
     Own(Box<Watcher>),
@@ -69,17 +73,17 @@ fn only_revision(prefix: &Bytes) -> Get {
 }
 
 impl Copy {
-    /// `is_start`: it is the first update on a new stream.
-    fn take_in(&mut self, update: Update, is_start: bool) {
+    /// `first_heartbeat_wait` is set for the first update on a new stream.
+    fn take_in(&mut self, update: Update, first_heartbeat_wait: Option<Duration>) {
         update.events.into_iter().for_each(|event| self.apply(event));
         self.revision = update.next_revision - 1;
         self.heard_at = Moment::now();
         if let Some(confirmed_at) = update.confirmed_at {
             self.asked_at = self.asked_at.max(confirmed_at);
             self.expects_heartbeats_until = self.heard_at.plus(Duration::MAX);
-        } else if is_start {
+        } else if let Some(wait) = first_heartbeat_wait {
             // The new stream may lead to a server without heartbeats.
-            let overdue_at = self.heard_at.plus(heartbeat::SILENCE_MAX);
+            let overdue_at = self.heard_at.plus(wait);
             self.expects_heartbeats_until = self.expects_heartbeats_until.min(overdue_at);
         }
         self.settle();
@@ -238,7 +242,7 @@ impl Mirror {
             // Nobody waits for a heartbeat.
             watcher.on_heartbeat(move |update| {
                 copy.send_if_modified(|copy| {
-                    copy.take_in(update, false);
+                    copy.take_in(update, None);
                     false
                 });
             });
@@ -266,11 +270,16 @@ impl Mirror {
             };
             let is_start = update.start_count > start_count;
             start_count = update.start_count;
-            if is_start && let Err(error) = Box::pin(self.keep_checking_history(start_count > 1)).await {
-                return error;
+            let mut first_heartbeat_wait = None;
+            if is_start {
+                first_heartbeat_wait = match Box::pin(self.keep_checking_history(start_count > 1)).await {
+                    Ok(Some(member)) if !member.uptime.is_zero() => Some(FIRST_HEARTBEAT_WAIT_MAX),
+                    Ok(_) => Some(heartbeat::SILENCE_MAX),
+                    Err(error) => return error,
+                };
             }
             let has_events = !update.events.is_empty();
-            self.copy.send_modify(|copy| copy.take_in(update, is_start));
+            self.copy.send_modify(|copy| copy.take_in(update, first_heartbeat_wait));
             if is_start {
                 self.may_lack_heartbeats.notify_one();
             }
@@ -281,7 +290,7 @@ impl Mirror {
     }
 
     /// A slow or failed check is no reason to read all keys.
-    async fn keep_checking_history(&self, has_resumed: bool) -> Result<(), ClientError> {
+    async fn keep_checking_history(&self, has_resumed: bool) -> Result<Option<MemberHistory>, ClientError> {
         let mut pause = LOAD_PAUSE;
         loop {
             match self.check_history(has_resumed).await {
@@ -302,7 +311,9 @@ impl Mirror {
     /// history ID. One that runs on an old copy of its directory has not, so this also compares keys.
     ///
     /// A strict cache then loses its lease, but its followers still need the new data. Without a history ID, the cache starts again.
-    async fn check_history(&self, has_resumed: bool) -> Result<(), ClientError> {
+    ///
+    /// Returns what the member has said about itself, if it was asked.
+    async fn check_history(&self, has_resumed: bool) -> Result<Option<MemberHistory>, ClientError> {
         let is_partial = self.copy.borrow().is_partial;
         let needs_check = match (self.is_strict, is_partial) {
             (false, false) => true,
@@ -310,7 +321,7 @@ impl Mirror {
             _ => has_resumed,
         };
         if !needs_check {
-            return Ok(());
+            return Ok(None);
         }
         let replaced = || ClientError::WatchEnded { reason: "the data may have been replaced".into() };
         let history_id = self.copy.borrow().history_id.clone();
@@ -324,7 +335,8 @@ impl Mirror {
         let (revision, limit) = {
             let copy = self.copy.borrow();
             // Such a member has not started from an old directory since. Only its whole machine can have been reset.
-            let was_running = member.is_some_and(|member| member.uptime > copy.asked_at.until(Moment::now()));
+            let was_running =
+                member.as_ref().is_some_and(|member| member.uptime > copy.asked_at.until(Moment::now()));
             (copy.revision, if copy.is_small() && !was_running { copy.keys.len() as i64 + 1 } else { 1 })
         };
         let newest = Get::prefix(self.prefix.clone()).revision(revision).limit(limit);
@@ -336,7 +348,11 @@ impl Mirror {
         let keys = &self.copy.borrow().keys;
         let is_same = usize::try_from(found.count) == Ok(keys.len())
             && found.kvs.iter().all(|kv| keys.get(&kv.key) == Some(kv));
-        if is_same { Ok(()) } else { Err(ClientError::WatchEnded { reason: "the data was replaced".into() }) }
+        if is_same {
+            Ok(member)
+        } else {
+            Err(ClientError::WatchEnded { reason: "the data was replaced".into() })
+        }
     }
 
     /// Asks the server regularly unless it sends heartbeats, so that readers need not wait. Returns if the data was replaced.
@@ -347,7 +363,7 @@ impl Mirror {
             // Even if they are late: requests would only add to the load of the member.
             let until = self.copy.borrow().expects_heartbeats_until;
             if pause >= heartbeat::SILENCE_MAX && Moment::now() < until {
-                if Moment::now().until(until) > heartbeat::SILENCE_MAX {
+                if Moment::now().until(until) > FIRST_HEARTBEAT_WAIT_MAX {
                     self.may_lack_heartbeats.notified().await;
                 }
                 continue;

@@ -22,7 +22,7 @@ impl Client {
     pub(super) fn silence(&self) -> Option<Duration> {
         let count = u32::try_from(self.shared.endpoints.len()).unwrap_or(u32::MAX);
         let part = self.shared.options.request_timeout / count.saturating_mul(2);
-        (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX) * self.shared.patience.factor())
+        (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX) * self.shared.timeout_backoff.factor())
     }
 
     /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried.

@@ -54,7 +54,7 @@ impl Client {
     pub(super) fn note_heartbeat(&self, link: &Link, raft_term: u64, heartbeat: &WatchHeartbeat) {
         let WatchHeartbeat { compact_revision, lateness_lost_until_unix_ms, is_direct, .. } = *heartbeat;
         link.connection.is_direct.store(is_direct, Ordering::Relaxed);
-        self.shared.patience.note_answer();
+        self.shared.timeout_backoff.note_answer();
         let received_at = Instant::now();
         *link.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(received_at);
         let heartbeat = Heartbeat { raft_term, compact_revision, lateness_lost_until_unix_ms, received_at };

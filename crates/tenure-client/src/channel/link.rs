@@ -20,7 +20,7 @@ use super::{
     call_channel::{CallChannel, Multiplexer},
     connection_pool::ConnectionPool,
     endpoint::Endpoint,
-    patience::Patience,
+    timeout_backoff::TimeoutBackoff,
 };
 use crate::error::{ClientError, Explanation, Failure, Outcome, Reason, reason::is_timeout};
 
@@ -75,10 +75,10 @@ impl Link {
         endpoint: &Endpoint,
         index: usize,
         is_one_of_several: bool,
-        patience: &Patience,
+        timeout_backoff: &TimeoutBackoff,
     ) -> Result<Link, Explanation> {
         let link = Link::new(endpoint.connect().await?, endpoint, index);
-        patience.note_connection();
+        timeout_backoff.note_connection();
         // With TLS 1.3, a server refuses the client's certificate only after the handshake.
         if is_one_of_several || endpoint.uses_tls() {
             match link.ping().await {

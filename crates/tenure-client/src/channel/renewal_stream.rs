@@ -28,9 +28,9 @@ const HEDGE_DELAYS_PER_TIMEOUT: u32 = 6;
 const HEDGE_DELAY_MIN: Duration = Duration::from_millis(10);
 const HEDGE_DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// The hedge delay of a patient stream is a random part of its timeout, which counts at most this much.
-const PATIENT_SHARES: Range<f64> = 0.55..0.75;
-const PATIENT_TIMEOUT_MAX: Duration = Duration::from_secs(4);
+/// A late hedge delay is a random part of its timeout, which counts at most this much.
+const LATE_HEDGE_SHARES: Range<f64> = 0.55..0.75;
+const LATE_HEDGE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 /// The first pause after an error, while copies are open.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -90,7 +90,7 @@ pub(crate) struct RenewalStream<R: Renewal> {
     pub(crate) needed_within: Duration,
     /// The first attempt of a renewal stays alone for most of its timeout. Thousands of agents would otherwise answer a short stall of their
     /// member with new connections to all others.
-    pub(crate) is_patient: bool,
+    pub(crate) hedges_late: bool,
     is_settled: bool,
     /// The last renewal failed, so the next one is a retry.
     has_failed: bool,
@@ -119,7 +119,7 @@ impl<R: Renewal> RenewalStream<R> {
             cluster,
             open: None,
             needed_within: Duration::MAX,
-            is_patient: false,
+            hedges_late: false,
             is_settled: true,
             has_failed: false,
         }
@@ -134,13 +134,14 @@ impl<R: Renewal> RenewalStream<R> {
         let mut renewal = if self.has_failed { renewal.without_delay() } else { renewal };
         let server_delay = renewal.delay();
         let is_single = self.client.endpoints().count() == 1;
-        let hedge_delay = if self.is_patient && !self.has_failed && !is_single {
-            timeout.min(PATIENT_TIMEOUT_MAX).mul_f64(rand::random_range(PATIENT_SHARES))
+        let hedge_delay = if self.hedges_late && !self.has_failed && !is_single {
+            timeout.min(LATE_HEDGE_TIMEOUT_MAX).mul_f64(rand::random_range(LATE_HEDGE_SHARES))
         } else {
             hedge_delay(timeout.min(self.needed_within), server_delay)
         };
-        let patience = if self.is_patient && !is_single { self.client.shared.patience.factor() } else { 1 };
-        let (hedge_delay, timeout) = (hedge_delay * patience, timeout * patience);
+        let factor =
+            if self.hedges_late && !is_single { self.client.shared.timeout_backoff.factor() } else { 1 };
+        let (hedge_delay, timeout) = (hedge_delay * factor, timeout * factor);
         // With a single endpoint, the pairs take the place of the copies for the other members.
         let pair_delay = if is_single { hedge_delay.max(PAIR_DELAY_MIN) } else { hedge_delay + PAIR_DELAY };
         let hedge_delay = self.client.hedge_delay(hedge_delay);
@@ -193,7 +194,7 @@ impl<R: Renewal> RenewalStream<R> {
             self.client.give_up(link);
         }
         let Answered { open, sent_at, answer } = answered?;
-        self.client.shared.patience.note_answer();
+        self.client.shared.timeout_backoff.note_answer();
         self.open = Some(open);
         Ok((sent_at, answer))
     }

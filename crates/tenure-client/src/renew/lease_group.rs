@@ -99,7 +99,8 @@ impl LeaseGroup {
     async fn renew(self, batch: Arc<Batch>) {
         let ttl = if batch.ttl.is_zero() { CHILD_CHECK_INTERVAL * RENEWALS_PER_TTL } else { batch.ttl };
         let client = self.client.with_lease_secret(&batch.secret);
-        let new_stream = || Renewals::new(&client, ttl / RENEWALS_PER_TTL).in_background(ttl).patient();
+        let new_stream =
+            || Renewals::new(&client, ttl / RENEWALS_PER_TTL).in_background(ttl).with_late_hedging();
         let mut renewals = new_stream();
         let mut pause = renew_after(ttl);
         let mut began = Moment::now();

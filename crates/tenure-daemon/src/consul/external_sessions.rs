@@ -1,10 +1,11 @@
 //! Consul's sessions on external nodes. Such a session ends when its node or one of its checks is removed, or a check is critical. The node
 //! has no agent, so the agent that makes this change ends the session. In case that fails, the first agent in the list of nodes watches all.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use tenure_agent::services::node::NodeRecord;
-use tenure_client::{Get, LeaseId, mvccpb::KeyValue};
+use tenure_client::{Cache, Get, LeaseId, mvccpb::KeyValue};
+use tokio::time::timeout;
 
 use super::{session_invalidation, view};
 use crate::{
@@ -14,6 +15,10 @@ use crate::{
     copies::catalog::{List, Scope},
     problem::Result,
 };
+
+/// While many agents fail, one after the other is the first for a moment. So in a large cluster, it reads all services only after this time,
+/// unless a session needs them.
+const WHOLE_COPY_AFTER: Duration = Duration::from_secs(60);
 
 /// The lease and the checks of each session, by the name of its node in lower case.
 type Sessions<'a> = BTreeMap<&'a str, Vec<(LeaseId, Vec<String>)>>;
@@ -88,8 +93,21 @@ async fn watch(agent: &Context) -> Result<Infallible> {
     }
 }
 
+async fn until_any(copy: &Cache) -> Result<()> {
+    loop {
+        let sessions = copy.list(keys::EXTERNAL_SESSIONS).await?;
+        if !sessions.value.is_empty() {
+            return Ok(());
+        }
+        copy.changed(sessions.revision).await;
+    }
+}
+
 async fn watch_as_first(agent: &Context) -> Result<Infallible> {
     let copy = agent.client.cache(keys::EXTERNAL_SESSIONS).open().await?;
+    if agent.catalog.is_partial() {
+        timeout(WHOLE_COPY_AFTER, until_any(&copy)).await.unwrap_or(Ok(()))?;
+    }
     // It also reports the changes of nodes.
     let mut changes = agent.catalog.subscribe(Scope::Everything);
     loop {

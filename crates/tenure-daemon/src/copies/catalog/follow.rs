@@ -18,7 +18,7 @@ use crate::{
 /// How often the date of a copy is updated while it has no changes.
 const AGE_EVERY: Duration = Duration::from_secs(1);
 
-/// The same for a single service that is at most this old, and whose history is known. An agent can follow a thousand of them.
+/// The same for a single service whose history is known, unless it is about to become outdated. An agent can follow a thousand of them.
 const IDLE_AGE_EVERY: Duration = Duration::from_secs(3);
 
 impl Catalog {
@@ -57,7 +57,7 @@ impl Catalog {
                 is_outdated.send_if_modified(|was_old| mem::replace(was_old, is_old) != is_old);
                 let mut batch = mem::take(&mut next_batch);
                 if batch.is_empty() {
-                    let is_idle = service.is_some() && is_explained && age <= IDLE_AGE_EVERY;
+                    let is_idle = service.is_some() && is_explained && (age <= OUTDATED_AFTER / 2 || is_old);
                     let pause = if is_idle { IDLE_AGE_EVERY } else { AGE_EVERY };
                     batch = timeout(pause, self.receive(&mut follower)).await.unwrap_or_default();
                 }

@@ -168,6 +168,7 @@ fn the_case_of_a_name_does_not_matter() {
 fn answers_have_the_nodes_and_indexes_that_a_whole_copy_gives() {
     simulate(async || {
         let (cluster, first, agent) = start(1).await;
+        wait_for_count(&first, 10).await;
         let mut others = Vec::new();
         for host in ["b", "c", "d", "e", "f", "g"] {
             let with_meta = |settings: &mut Settings| {
@@ -207,6 +208,8 @@ fn the_next_agent_takes_over_the_work_for_the_cluster() {
         cluster.kill("a");
         let has_ended = async || agent.get(&format!("/v1/session/info/{session}")).await.json() == json!([]);
         eventually("the session of the dead node ends", has_ended).await;
+        sleep(30 * SECOND).await;
+        assert_eq!(agent.metric("listed_instances").await, 0.0, "it may be the first only for a moment");
         wait_for_count(&agent, 10).await;
     });
 }

@@ -12,13 +12,13 @@ const CONNECTIONS_PER_STEP: u32 = 3;
 const STEPS_MAX: u32 = 2;
 
 #[derive(Debug, Default)]
-pub(super) struct Patience {
+pub(super) struct TimeoutBackoff {
     is_on: AtomicBool,
     /// The connections that were opened lately. Each answer halves it.
     connection_count: AtomicU32,
 }
 
-impl Patience {
+impl TimeoutBackoff {
     /// By how much to multiply a time limit.
     pub(super) fn factor(&self) -> u32 {
         1 << STEPS_MAX.min(self.connection_count.load(Ordering::Relaxed) / CONNECTIONS_PER_STEP)
@@ -43,8 +43,8 @@ impl Patience {
 impl Client {
     /// Makes this client wait longer for members if new connections do not help. This is for the agent.
     #[doc(hidden)]
-    pub fn be_patient(&self) {
-        self.shared.patience.is_on.store(true, Ordering::Relaxed);
+    pub fn back_off_timeouts(&self) {
+        self.shared.timeout_backoff.is_on.store(true, Ordering::Relaxed);
     }
 }
 
@@ -54,15 +54,15 @@ mod tests {
 
     #[test]
     fn limits_grow_with_useless_connections_and_shrink_with_answers() {
-        let patience = Patience::default();
-        (0..10).for_each(|_| patience.note_connection());
-        assert_eq!(patience.factor(), 1, "it is off");
-        patience.is_on.store(true, Ordering::Relaxed);
-        let after = |count, note: fn(&Patience)| {
-            (0..count).for_each(|_| note(&patience));
-            patience.factor()
+        let backoff = TimeoutBackoff::default();
+        (0..10).for_each(|_| backoff.note_connection());
+        assert_eq!(backoff.factor(), 1, "it is off");
+        backoff.is_on.store(true, Ordering::Relaxed);
+        let after = |count, note: fn(&TimeoutBackoff)| {
+            (0..count).for_each(|_| note(&backoff));
+            backoff.factor()
         };
-        assert_eq!([2, 1, 3, 100].map(|count| after(count, Patience::note_connection)), [1, 2, 4, 4]);
-        assert_eq!([1, 1, 1].map(|count| after(count, Patience::note_answer)), [4, 2, 1]);
+        assert_eq!([2, 1, 3, 100].map(|count| after(count, TimeoutBackoff::note_connection)), [1, 2, 4, 4]);
+        assert_eq!([1, 1, 1].map(|count| after(count, TimeoutBackoff::note_answer)), [4, 2, 1]);
     }
 }
