@@ -7,6 +7,7 @@ import pytest
 from conftest import TIMEOUT, Cluster, until
 
 import tenure
+from tenure import config, services
 
 
 def test_waiters_and_watches_send_nothing_while_heartbeats_arrive(server, wiretap):
@@ -28,6 +29,23 @@ def test_waiters_and_watches_send_nothing_while_heartbeats_arrive(server, wireta
         waiter.result(TIMEOUT).release()
         revision = client.put("idle-key", "v")
         assert next(watch).kv.mod_revision == revision
+
+
+def test_registrations_lists_and_sets_make_no_calls_while_heartbeats_arrive(server, wiretap):
+    def makes_no_call_for_longer_than_any_poll_pauses():
+        before = len(wiretap.calls())
+        time.sleep(5)
+        return len(wiretap.calls()) == before
+
+    server.cli("config", "set", "idle", "port", "1")
+    with (
+        server.client() as client,
+        services.register(client, "idle", "127.0.0.1", 80),
+        services.follow(client, "idle") as instances,
+        config.follow(client, "idle") as reader,
+    ):
+        until(makes_no_call_for_longer_than_any_poll_pauses)
+        until(lambda: max(instances.age, reader.age) < 4)
 
 
 @pytest.fixture

@@ -220,6 +220,12 @@ impl Cache {
         let _ = copy.wait_for(is_changed).await;
     }
 
+    /// Why the last attempt to read or confirm the keys has failed. `None` if it has succeeded.
+    #[doc(hidden)]
+    pub fn failure(&self) -> Option<ClientError> {
+        self.0.mirror.copy.borrow().failure.as_deref().cloned()
+    }
+
     fn check(&self, key: &[u8]) {
         let prefix = &self.0.mirror.prefix;
         assert!(key.starts_with(prefix), "this cache has only keys that start with {prefix:?}, not {key:?}");
@@ -243,6 +249,8 @@ struct Copy {
     heard_at: Moment,
     /// Until then, the cache relies on heartbeats instead of asking the server.
     expects_heartbeats_until: Moment,
+    /// See [`Cache::failure`].
+    failure: Option<Box<ClientError>>,
     lease_state: LeaseState,
     journal: Journal,
     /// Whether this copy belongs to a [`PartialCache`].
@@ -263,6 +271,7 @@ impl Copy {
             loaded_at: Moment::FIRST,
             heard_at: Moment::FIRST,
             expects_heartbeats_until: Moment::FIRST,
+            failure: None,
             lease_state: LeaseState::default(),
             journal: Journal::default(),
             is_partial,

@@ -29,6 +29,7 @@ mod recent;
 pub(crate) mod renewal_stream;
 pub(crate) mod resumable_stream;
 mod retries;
+mod stagger;
 mod timeout_backoff;
 mod unary;
 mod write_id;
@@ -400,7 +401,7 @@ impl Client {
             let ended = if to_try.is_empty() {
                 first.await
             } else {
-                match time::timeout(HEDGE_DELAY * shared.timeout_backoff.factor(), first).await {
+                match time::timeout(HEDGE_DELAY * shared.timeout_backoff.connect_factor(), first).await {
                     Ok(ended) => ended,
                     Err(_) => continue,
                 }
@@ -408,7 +409,10 @@ impl Client {
             let Some(ended) = ended else { break };
             let (step, ended) = ended.map_err(|_| ClientError::SHUT_DOWN)?;
             match ended {
-                Ok(link) => return Ok(self.slot().current.get_or_insert(link).clone()),
+                Ok(link) => {
+                    shared.timeout_backoff.set_outage(false);
+                    return Ok(self.slot().current.get_or_insert(link).clone());
+                }
                 Err(why) => {
                     let name = &shared.endpoints[(next + step) % count].name;
                     log!(debug, endpoint = name, %why, "cannot connect");
@@ -416,6 +420,7 @@ impl Client {
                 }
             }
         }
+        shared.timeout_backoff.set_outage(true);
         tried.sort_unstable_by_key(|(step, ..)| *step);
         Err(ClientError::Connect { tried: tried.into_iter().map(|(_, name, why)| (name, why)).collect() })
     }

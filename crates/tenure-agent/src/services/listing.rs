@@ -251,6 +251,12 @@ impl Follower {
         instances.age.max(maintenance.age)
     }
 
+    /// Why the keys could not be read or confirmed lately.
+    #[doc(hidden)]
+    pub fn failures(&self) -> impl Iterator<Item = ClientError> + use<> {
+        self.instances.failure().into_iter().chain(self.maintenance.failure())
+    }
+
     async fn revisions(&self) -> (i64, i64) {
         let [instances, maintenance] = self.empty_answers().await;
         (instances.revision, maintenance.revision)

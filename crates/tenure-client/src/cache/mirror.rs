@@ -161,6 +161,7 @@ impl Mirror {
                 loaded_at,
                 heard_at: asked_at,
                 expects_heartbeats_until: Moment::FIRST,
+                failure: None,
                 lease_state,
                 journal,
                 is_partial,
@@ -227,12 +228,20 @@ impl Mirror {
             let mut pause = LOAD_PAUSE;
             watcher = loop {
                 // Boxed, because a process can have thousands of caches, and this future is large.
-                match Box::pin(self.load()).await {
-                    Ok(watcher) => break watcher,
-                    Err(_) => pause.wait().await,
+                match self.note_outcome(Box::pin(self.load()).await) {
+                    Some(watcher) => break watcher,
+                    None => pause.wait().await,
                 }
             };
         }
+    }
+
+    fn note_outcome<T>(&self, outcome: Result<T, ClientError>) -> Option<T> {
+        self.copy.send_if_modified(|copy| {
+            copy.failure = outcome.as_ref().err().cloned().map(Box::new);
+            false
+        });
+        outcome.ok()
     }
 
     /// Applies all changes to the copy. Returns why the watch ended: for example, because the revisions that it needs were compacted.
@@ -369,7 +378,7 @@ impl Mirror {
                 continue;
             }
             let reached = self.copy.borrow().revision;
-            let Ok((sent_at, newest)) = Box::pin(self.ask()).await else { continue };
+            let Some((sent_at, newest)) = self.note_outcome(Box::pin(self.ask()).await) else { continue };
             // A new cluster with the same members has the same ID.
             if newest.revision < reached {
                 return ClientError::Protocol { what: "the revision went back, so the data was replaced" };

@@ -52,6 +52,8 @@ pub(super) struct Connection {
     refuses_status: AtomicBool,
     /// Held by the call that asks for the status before a write.
     pub(super) asking: tokio::sync::Mutex<()>,
+    /// When the last ping was answered, and what it returned. It is locked during a ping.
+    last_ping: tokio::sync::Mutex<Option<(time::Instant, Option<u64>)>>,
     /// When a stream on it last got a heartbeat.
     pub(super) heartbeat_at: Mutex<Option<time::Instant>>,
     /// A heartbeat has said that all calls reach the same member.
@@ -105,6 +107,7 @@ impl Link {
             is_given_up: AtomicBool::new(false),
             refuses_status: AtomicBool::new(false),
             asking: tokio::sync::Mutex::default(),
+            last_ping: tokio::sync::Mutex::default(),
             heartbeat_at: Mutex::default(),
             is_direct: AtomicBool::new(false),
             has_failed: Mutex::default(),
@@ -166,7 +169,14 @@ impl Link {
 
     /// Sends a request that the member answers by itself. Any answer shows that it does not hang. Returns its applied index if it
     /// has committed entries that it has not applied.
+    ///
+    /// Concurrent callers share one request. Otherwise, each call to a slow member would add one.
     pub(super) async fn ping(&self) -> Result<Option<u64>, ClientError> {
+        let began = time::Instant::now();
+        let mut last = self.connection.last_ping.lock().await;
+        if let Some((_, behind)) = last.filter(|(answered_at, _)| *answered_at > began) {
+            return Ok(behind);
+        }
         let told = self.status().await;
         let behind = told.as_ref().ok().map(Response::get_ref).and_then(|status| {
             // Before 3.4, etcd reports no applied index.
@@ -178,6 +188,7 @@ impl Link {
         }
         // A refusal counts, too, and so does an answer that is not gRPC: then the request itself will fail.
         self.answered();
+        *last = Some((time::Instant::now(), behind));
         Ok(behind)
     }
 

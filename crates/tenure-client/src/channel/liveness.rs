@@ -43,12 +43,13 @@ impl Liveness {
         self.heard_at
     }
 
-    pub(super) fn due(&self) -> Instant {
+    /// `factor` lengthens the time for a ping; see [`TimeoutBackoff`](super::TimeoutBackoff).
+    pub(super) fn due(&self, factor: u32) -> Instant {
         self.since
             + match self.next {
                 Step::RequestProgress => PROGRESS_INTERVAL,
                 Step::Ping => PROGRESS_TIMEOUT,
-                Step::GiveUp => self.ping_timeout,
+                Step::GiveUp => self.ping_timeout.max(PING_TIMEOUT_MIN * factor),
             }
     }
 

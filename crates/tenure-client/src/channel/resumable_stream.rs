@@ -21,6 +21,7 @@ use super::{
     cluster_check::ClusterCheck,
     connection_pool::PooledChannel,
     liveness::{Liveness, Step},
+    stagger::Stagger,
 };
 use crate::{
     error::{ClientError, Outcome, Reason},
@@ -40,6 +41,9 @@ pub(crate) trait Position: Send + 'static {
     type Notice;
     /// Must be kept as long as the stream.
     type Requests: Debug + Send;
+
+    /// Whether a reconnect is so expensive that a large fleet must spread them; see [`Stagger`].
+    const IS_STAGGERED: bool = false;
 
     /// The request for a stream that continues here.
     fn request(&self) -> Self::Request;
@@ -101,6 +105,7 @@ pub(crate) struct ResumableStream<P: Position> {
     retry_pause: RetryPause,
     /// The pause before the next stream is opened.
     next_pause: Duration,
+    stagger: Stagger,
     /// The stream has begun at least once. After that, it reconnects forever. Before, a failure is returned.
     began_once: bool,
     last_error: Option<ClientError>,
@@ -136,6 +141,7 @@ impl<P: Position> ResumableStream<P> {
             liveness: Liveness::new(),
             retry_pause: RETRY_PAUSE,
             next_pause: Duration::ZERO,
+            stagger: Stagger::default(),
             began_once: false,
             last_error: None,
             outage: watch::Sender::new(None),
@@ -189,6 +195,11 @@ impl<P: Position> ResumableStream<P> {
         }
     }
 
+    /// Reconnects without waiting for other clients.
+    pub(crate) fn hurry(&mut self) {
+        self.stagger.hurry();
+    }
+
     /// Opens the stream again unless something arrives soon.
     pub(crate) fn expect_answer(&mut self) {
         self.liveness.requested_early();
@@ -212,11 +223,12 @@ impl<P: Position> ResumableStream<P> {
     /// Waits for an answer and processes it, or opens the stream if there is none. Returns whether there was a valid answer.
     async fn step(&mut self) -> Result<bool, ClientError> {
         let Some(stream) = &mut self.stream else { return self.reopen().await };
+        let due = self.liveness.due(self.client.backoff_factor());
         let answer = tokio::select! {
             biased;
             answer = receive(&stream.link, &mut stream.answers) => answer,
             () = stream.probe.failed() => Err(stream.link.hangs()),
-            () = time::sleep_until(self.liveness.due()), if P::shows_life(&stream.requests) => {
+            () = time::sleep_until(due), if P::shows_life(&stream.requests) => {
                 match self.liveness.step(stream.activity.received_at()) {
                     None => {}
                     Some(Step::RequestProgress) => P::request_progress(&stream.requests),
@@ -265,10 +277,16 @@ impl<P: Position> ResumableStream<P> {
         let client = self.client.clone();
         let request = self.position.request();
         let pause = self.next_pause;
+        let staggered = self.stagger.pause();
         let accepted_by = Arc::clone(&self.accepted_by);
         self.opening.spawn(async move {
             if !pause.is_zero() {
                 time::sleep(pause).await;
+            }
+            if P::IS_STAGGERED {
+                // This tells a failover from an outage.
+                client.link().await?;
+                staggered.await;
             }
             let link = client.link().await?;
             let activity = Arc::<Activity>::default();
@@ -292,6 +310,7 @@ impl<P: Position> ResumableStream<P> {
         let has_heartbeat = P::heartbeat(&answer).is_some();
         if let (Some(header), Some(heartbeat)) = (P::header(&answer), P::heartbeat(&answer)) {
             self.client.note_heartbeat(link, header.raft_term, heartbeat);
+            self.stagger.stream_count = heartbeat.stream_count;
             if clock_sent_at.elapsed() >= CLOCK_INTERVAL {
                 *clock_sent_at = Instant::now();
                 P::request_progress(requests);
@@ -321,6 +340,9 @@ impl<P: Position> ResumableStream<P> {
     fn failed(&mut self, error: ClientError) -> Result<bool, ClientError> {
         if let Some(stream) = self.stream.take() {
             self.client.give_up(&stream.link);
+            self.stagger.note_broken_stream();
+        } else if matches!(error, ClientError::Connect { .. }) {
+            self.stagger.note_outage();
         }
         let never_reached = matches!(error, ClientError::Connect { .. }) && !self.began_once;
         // Retry after broken connections, and after the codes that etcd's clients retry. If a watch has worked before, a response that is

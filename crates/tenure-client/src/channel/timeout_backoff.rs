@@ -16,12 +16,23 @@ pub(super) struct TimeoutBackoff {
     is_on: AtomicBool,
     /// The connections that were opened lately. Each answer halves it.
     connection_count: AtomicU32,
+    /// The last attempt to connect has failed at all endpoints.
+    is_outage: AtomicBool,
 }
 
 impl TimeoutBackoff {
     /// By how much to multiply a time limit.
     pub(super) fn factor(&self) -> u32 {
         1 << STEPS_MAX.min(self.connection_count.load(Ordering::Relaxed) / CONNECTIONS_PER_STEP)
+    }
+
+    /// The same for the time after which the next endpoint is tried too. After an outage, all clients connect at once, so members are slow.
+    pub(super) fn connect_factor(&self) -> u32 {
+        if self.is_outage.load(Ordering::Relaxed) { 1 << STEPS_MAX } else { self.factor() }
+    }
+
+    pub(super) fn set_outage(&self, is_outage: bool) {
+        self.is_outage.store(is_outage && self.is_on.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
     pub(super) fn note_connection(&self) {
@@ -41,6 +52,11 @@ impl TimeoutBackoff {
 }
 
 impl Client {
+    /// By how much to multiply the pause before a retry.
+    pub(crate) fn backoff_factor(&self) -> u32 {
+        self.shared.timeout_backoff.factor()
+    }
+
     /// Makes this client wait longer for members if new connections do not help. This is for the agent.
     #[doc(hidden)]
     pub fn back_off_timeouts(&self) {

@@ -125,7 +125,7 @@ impl LeaseGroup {
                 }
                 Err(error) => {
                     log!(debug, %error, leases = ids.len(), "renewal failed");
-                    retry_pause.take()
+                    retry_pause.take() * client.backoff_factor()
                 }
             };
         }

@@ -227,6 +227,9 @@ async fn serve(
                 continue;
             }
         };
+        if matches!(command, Command::Add(..) | Command::DemandAnswer(_)) {
+            stream.hurry();
+        }
         match command {
             Command::Add(id, watch, sink) => stream.position.add(id, watch, sink),
             Command::Remove(id) => stream.position.remove(id),

@@ -68,8 +68,6 @@ pub(crate) struct Catalog {
     /// Set once the agent has resumed its own and its unconfirmed instances, which the first read must find.
     may_read: SetOnce<()>,
     singles: Mutex<Singles>,
-    /// In an outage, all services are outdated at once. They take turns, and most find that it is over.
-    checking_permission: tokio::sync::Mutex<()>,
     /// The part of the list that comes from the saved copy.
     saved: Mutex<Coverage>,
     /// When the agent stopped waiting for its first read. From then on, it answers with what it has.
@@ -104,7 +102,6 @@ impl Catalog {
             demand: watch::Sender::default(),
             may_read: SetOnce::new(),
             singles: Mutex::default(),
-            checking_permission: tokio::sync::Mutex::default(),
             saved: Mutex::default(),
             started_at: watch::Sender::new(None),
             missing_changed: Notify::new(),

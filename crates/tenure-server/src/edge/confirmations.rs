@@ -22,6 +22,8 @@ const GROUP_COUNT: u32 = 8;
 pub(super) struct Confirmation {
     pub(super) began_at: Instant,
     pub(super) revision: Revision,
+    /// The streams of all groups.
+    pub(super) stream_count: u32,
 }
 
 type Group = watch::Sender<Option<Confirmation>>;
@@ -35,6 +37,10 @@ impl Confirmations {
         self.0[index as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn stream_count(&self) -> u32 {
+        (0..GROUP_COUNT).filter_map(|index| Some(self.group(index).as_ref()?.receiver_count() as u32)).sum()
+    }
+
     /// Returns when the group has no streams. The turns of all groups count from `start`.
     async fn keep_confirming(self: Arc<Self>, index: u32, handle: Handle, start: Instant) {
         loop {
@@ -44,11 +50,12 @@ impl Confirmations {
             if self.group(index).take_if(|group| group.receiver_count() == 0).is_some() {
                 return;
             }
+            let stream_count = self.stream_count();
             let began_at = Instant::now();
             if let Ok((header, ())) = handle.barrier(Consistency::Linearizable).await
                 && let Some(group) = &*self.group(index)
             {
-                group.send_replace(Some(Confirmation { began_at, revision: header.revision }));
+                group.send_replace(Some(Confirmation { began_at, revision: header.revision, stream_count }));
             }
         }
     }

@@ -240,6 +240,8 @@ impl resumable_stream::Position for Watches {
     /// It has at most a few requests for each watch.
     type Requests = mpsc::UnboundedSender<pb::WatchRequest>;
 
+    const IS_STAGGERED: bool = true;
+
     fn request(&self) {}
 
     /// The stream begins with a ping. It gets its watches once it has answered.

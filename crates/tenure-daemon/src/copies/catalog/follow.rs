@@ -2,18 +2,11 @@
 
 use std::{mem, time::Duration};
 
-use tenure_agent::services::{Change, Follower, key_ranges};
-use tenure_client::Get;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout},
-};
+use tenure_agent::services::{Change, Follower};
+use tokio::time::{Instant, timeout};
 
 use super::{Catalog, OUTDATED_AFTER, reload::Reload};
-use crate::{
-    copies::history::History,
-    problem::{Problem, Result},
-};
+use crate::{copies::history::History, problem::Problem};
 
 /// How often the date of a copy is updated while it has no changes.
 const AGE_EVERY: Duration = Duration::from_secs(1);
@@ -44,52 +37,48 @@ impl Catalog {
         self.list().note_first_read();
         self.missing_changed.notify_one();
         self.take_saved(service);
-        let is_outdated = watch::Sender::new(false);
         let has_preview = self.list().has_preview();
-        let update = async {
-            // It collects changes only while the history is asked, which has a time limit.
-            let mut next_batch = Vec::new();
-            let mut is_explained = false;
-            loop {
-                let age = follower.age().await;
-                confirm(Instant::now() - age);
-                let is_old = age > OUTDATED_AFTER;
-                is_outdated.send_if_modified(|was_old| mem::replace(was_old, is_old) != is_old);
-                let mut batch = mem::take(&mut next_batch);
-                if batch.is_empty() {
-                    let is_idle = service.is_some() && is_explained && (age <= OUTDATED_AFTER / 2 || is_old);
-                    let pause = if is_idle { IDLE_AGE_EVERY } else { AGE_EVERY };
-                    batch = timeout(pause, self.receive(&mut follower)).await.unwrap_or_default();
-                }
-                let mut causes = follower.take_causes();
-                let orders = mem::take(&mut causes.orders);
-                let keep_receiving = async {
-                    loop {
-                        next_batch.extend(self.receive(&mut follower).await);
-                    }
-                };
-                tokio::select! {
-                    biased;
-                    () = history.look_up(causes) => {}
-                    () = keep_receiving, if has_preview => {}
-                }
-                let mut list = self.list();
-                let explanation = history.explain(&follower);
-                is_explained = !explanation.positions.is_empty();
-                list.update(batch, explanation, &self.local);
-                list.note_orders(orders);
-                list.trim_preview(service, &next_batch);
-                if list.has_missing() {
-                    self.missing_changed.notify_one();
-                }
+        // It collects changes only while the history is asked, which has a time limit.
+        let mut next_batch = Vec::new();
+        let mut is_explained = false;
+        loop {
+            let age = follower.age().await;
+            confirm(Instant::now() - age);
+            let is_old = age > OUTDATED_AFTER;
+            if is_old
+                && let Some(problem) = follower.failures().map(Problem::from).find(Problem::is_forbidden)
+            {
+                self.list().clear(service, &self.local);
+                return problem;
             }
-        };
-        let problem = tokio::select! {
-            never = update => never,
-            problem = self.until_forbidden(service, is_outdated.subscribe()) => problem,
-        };
-        self.list().clear(service, &self.local);
-        problem
+            let mut batch = mem::take(&mut next_batch);
+            if batch.is_empty() {
+                let is_idle = service.is_some() && is_explained && (age <= OUTDATED_AFTER / 2 || is_old);
+                let pause = if is_idle { IDLE_AGE_EVERY } else { AGE_EVERY };
+                batch = timeout(pause, self.receive(&mut follower)).await.unwrap_or_default();
+            }
+            let mut causes = follower.take_causes();
+            let orders = mem::take(&mut causes.orders);
+            let keep_receiving = async {
+                loop {
+                    next_batch.extend(self.receive(&mut follower).await);
+                }
+            };
+            tokio::select! {
+                biased;
+                () = history.look_up(causes) => {}
+                () = keep_receiving, if has_preview => {}
+            }
+            let mut list = self.list();
+            let explanation = history.explain(&follower);
+            is_explained = !explanation.positions.is_empty();
+            list.update(batch, explanation, &self.local);
+            list.note_orders(orders);
+            list.trim_preview(service, &next_batch);
+            if list.has_missing() {
+                self.missing_changed.notify_one();
+            }
+        }
     }
 
     /// Waits for changes, and shows them to xDS at once. It is cancel-safe.
@@ -100,33 +89,5 @@ impl Catalog {
         reload.into_iter().for_each(|reload| list.recovery.note_reload(reload));
         list.add_to_preview(&changes);
         changes
-    }
-
-    async fn until_forbidden(
-        &self,
-        service: Option<&str>,
-        mut is_outdated: watch::Receiver<bool>,
-    ) -> Problem {
-        loop {
-            let _ = is_outdated.wait_for(|is_outdated| *is_outdated).await;
-            let turn = self.checking_permission.lock().await;
-            let is_needed = *is_outdated.borrow();
-            if is_needed
-                && let Err(problem) = Box::pin(self.check_permission(service)).await
-                && problem.is_forbidden()
-            {
-                return problem;
-            }
-            drop(turn);
-            sleep(OUTDATED_AFTER / 2).await;
-        }
-    }
-
-    /// It reads no instance, because the copy may also be outdated because the cluster is overloaded.
-    async fn check_permission(&self, service: Option<&str>) -> Result<()> {
-        for range in key_ranges(service).map_err(Problem::invalid)? {
-            self.services.client.get(Get::new(range).count_only().serializable()).await?;
-        }
-        Ok(())
     }
 }

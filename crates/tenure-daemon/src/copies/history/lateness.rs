@@ -156,7 +156,8 @@ async fn follow(
             poll_at = Instant::now() + POLL_EVERY;
         }
         while timeout_at(poll_at, must_read.notified()).await.is_err() {
-            let has_news = news.borrow_and_update().has_changed();
+            // While a heartbeat is overdue, the cluster is down or busy, so the news wait.
+            let has_news = client.heartbeat().is_some() && news.borrow_and_update().has_changed();
             let Some(heartbeat) = client.recent_heartbeat().filter(|_| !has_news) else { break };
             state.send_modify(|state| state.floor = heartbeat.lateness_lost_until_unix_ms);
             poll_at = Instant::now() + POLL_EVERY;

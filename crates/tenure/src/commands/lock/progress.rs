@@ -24,6 +24,9 @@ const PAUSE_FACTOR: u32 = 5;
 /// A poll can read the whole queue. With this pause for each waiter in it, a waiter's work per second does not grow with the queue.
 const PAUSE_PER_WAITER: Duration = Duration::from_millis(50);
 
+/// While nothing changes, the pause grows to half of that time, up to this limit. So a long wait costs little more than its renewals.
+const QUIET_PAUSE_MAX: Duration = Duration::from_secs(60);
+
 /// Reports each new holder unless `is_quiet`, and when the waiting lease had to queue again.
 pub async fn report(client: &Client, name: &Bytes, waiter: &Session, is_quiet: bool) -> Infallible {
     let own_key = claim_key(name, waiter.id());
@@ -31,6 +34,7 @@ pub async fn report(client: &Client, name: &Bytes, waiter: &Session, is_quiet: b
     let mut seen = None;
     let mut token = None;
     let mut queue_len = 0;
+    let mut changed_at = Instant::now();
     sleep(FIRST_MESSAGE_DELAY).await;
     loop {
         let began = Instant::now();
@@ -51,18 +55,22 @@ pub async fn report(client: &Client, name: &Bytes, waiter: &Session, is_quiet: b
             && let Some(place) = place(&queue, &own_key)
         {
             seen = Some(first.create_revision);
+            changed_at = began;
             queue_len = queue.places().len();
             let holder = describe(client, &first).await;
             let place = ordinal(place);
             print::note(&format!("waiting for {}: {holder}; you are {place}", shown(name)));
         }
-        sleep(pause(began.elapsed(), queue_len)).await;
+        sleep(pause(began.elapsed(), queue_len, changed_at.elapsed())).await;
     }
 }
 
-fn pause(took: Duration, queue_len: usize) -> Duration {
+fn pause(took: Duration, queue_len: usize, quiet_for: Duration) -> Duration {
     let queue_len = u32::try_from(queue_len).unwrap_or(u32::MAX);
-    POLL_INTERVAL.max(took * PAUSE_FACTOR).max(PAUSE_PER_WAITER * queue_len)
+    POLL_INTERVAL
+        .max(took * PAUSE_FACTOR)
+        .max(PAUSE_PER_WAITER * queue_len)
+        .max(QUIET_PAUSE_MAX.min(quiet_for / 2))
 }
 
 /// Why the cluster grants no locks, if it was just restored.
@@ -114,7 +122,13 @@ mod tests {
 
     #[test]
     fn a_waiter_reads_at_most_twenty_places_per_second() {
-        assert_eq!(pause(Duration::ZERO, 10), POLL_INTERVAL);
-        assert_eq!(pause(Duration::ZERO, 1000), Duration::from_secs(50));
+        assert_eq!(pause(Duration::ZERO, 10, Duration::ZERO), POLL_INTERVAL);
+        assert_eq!(pause(Duration::ZERO, 1000, Duration::ZERO), Duration::from_secs(50));
+    }
+
+    #[test]
+    fn a_waiter_reads_less_often_while_the_holder_stays() {
+        let pause_s = |quiet_s| pause(Duration::ZERO, 1, Duration::from_secs(quiet_s)).as_secs();
+        assert_eq!([3, 20, 3600].map(pause_s), [2, 10, 60]);
     }
 }

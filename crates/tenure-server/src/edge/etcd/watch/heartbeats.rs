@@ -76,6 +76,7 @@ impl Heartbeats {
             compact_revision: status.compacted(),
             lateness_lost_until_unix_ms: status.lateness_lost_until_unix_ms(),
             is_direct: self.is_direct,
+            stream_count: confirmation.stream_count,
         })
     }
 }

@@ -4,6 +4,7 @@ import static io.tenure.support.Waiting.eventually;
 import static io.tenure.support.Waiting.resultOf;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.tenure.services.Service;
 import io.tenure.support.Proxy;
 import io.tenure.support.Traffic;
 import java.util.List;
@@ -37,6 +38,32 @@ class IdleTest extends ServerFixture {
                 });
                 held.close();
                 resultOf(waiter).close();
+            }
+        }
+    }
+
+    @Test
+    void registrationsListsAndSetsMakeNoCallsWhileHeartbeatsArrive() throws Exception {
+        other.config("idle").put("port", 1);
+        try (Proxy recorded = Proxy.to(server.endpoint())) {
+            Traffic traffic = new Traffic(recorded);
+            AtomicInteger responseCount = new AtomicInteger();
+            recorded.filterResponses((connection, data) -> {
+                responseCount.incrementAndGet();
+                return data;
+            });
+            try (Tenure client = settings().endpoints(recorded.endpoint()).build()) {
+                client.services().register(Service.of("idle", "127.0.0.1").port(80));
+                client.services().follow("idle");
+                client.config("idle").follow();
+
+                eventually(() -> {
+                    int before = traffic.streams().size();
+                    // Heartbeats on three streams and renewals take over 5 s for these responses, which is the pause of a poll.
+                    int goal = responseCount.get() + 12;
+                    eventually(() -> assertThat(responseCount.get()).isGreaterThanOrEqualTo(goal));
+                    assertThat(traffic.streams()).hasSize(before);
+                });
             }
         }
     }
