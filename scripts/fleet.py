@@ -4,6 +4,8 @@
 bench runs `tenure bench fleet`, and passes further arguments to it. With --faults, it kills the leader in one phase, and restarts all
 members in the next.
 
+clients runs `tenure bench clients --library` in several processes, and kills the leader while all their clients renew.
+
 real starts each agent as a process. It registers 17 instances, and has a blocking query for each of 20 services. If CONSUL_BIN is set,
 the same follows with three Consul servers and Consul's agents. The CPU time of servers without agents is subtracted.
 
@@ -31,6 +33,8 @@ TENURE = os.environ.get("TENURE_BIN", str(Path(__file__).parent.parent / "target
 MEMBERS = range(3)
 ENDPOINTS = ",".join(f"127.0.0.1:{20000 + member}" for member in MEMBERS)
 OWN_COUNT, USED_COUNT = 17, 20
+# During a failover, a client can have three connections, and the hard limit of open files can be as low as 20,000.
+CLIENTS_PER_PROCESS = 6000
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 type Process = subprocess.Popen[bytes]
@@ -96,6 +100,31 @@ def bench(arguments: list[str]) -> int:
                     time.sleep(1)
                     faults.pop(request)(processes, members)
         return run.returncode
+
+
+def hold_clients(count: int, ttl_s: int) -> int:
+    def have_all_leases() -> bool:
+        time.sleep(1)
+        return len(call(20000, "/v3/lease/leases", {}).get("leases", [])) == count
+
+    with Processes() as processes:
+        members = start_members(processes)
+        before_mib = memory_mib(members, "RssAnon")
+        command = [TENURE, "bench", "clients", f"--endpoints={ENDPOINTS}", "--library", "--keep", "--goal=lost<=0"]
+        command += [f"--ttl={ttl_s}s", f"--duration={3 * ttl_s}s"]
+        counts = [min(CLIENTS_PER_PROCESS, count - first) for first in range(0, count, CLIENTS_PER_PROCESS)]
+        runs = [processes.start(f"c{number}", *command, f"--clients={one}") for number, one in enumerate(counts)]
+        wait_until(have_all_leases)
+        time.sleep(ttl_s / 3)
+        print(f"members, % of a core: {100 * cpu_share(members, ttl_s / 3):.0f}")
+        kib = (memory_mib(members, "RssAnon") - before_mib) * 1024 * len(members) / count
+        print(f"memory of the median member for each of its clients, KiB: {kib:.1f}")
+        kill_leader(processes, members)
+        failed = [number for number, run in enumerate(runs) if run.wait()]
+        for number in failed:
+            print((processes.folder / f"c{number}.log").read_text())
+        print("leases were lost" if failed else f"all {count} clients have kept their leases")
+        return len(failed)
 
 
 def kill_leader(_: Processes, members: list[Process]) -> None:
@@ -218,6 +247,9 @@ def main() -> int:
     parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
     modes = parser.add_subparsers(dest="mode", required=True)
     modes.add_parser("bench")
+    clients = modes.add_parser("clients")
+    clients.add_argument("--clients", type=int, default=30_000)
+    clients.add_argument("--ttl", type=int, default=30, help="in seconds")
     real = modes.add_parser("real")
     real.add_argument("--agents", type=int, default=100, choices=range(1, 991), metavar="N")
     real.add_argument("--instances", type=int, default=170_000, help="further instances in Tenure's catalog")
@@ -228,6 +260,8 @@ def main() -> int:
     if options.mode == "bench":
         return bench(rest)
     parser.parse_args()
+    if options.mode == "clients":
+        return hold_clients(options.clients, options.ttl)
     real_tenure(options.agents, options.instances, options.seconds)
     if consul := os.environ.get("CONSUL_BIN"):
         real_consul(consul, options.agents, options.seconds)

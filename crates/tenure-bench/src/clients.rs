@@ -202,9 +202,11 @@ async fn revoke(granted: Vec<(LeaseClient<ClientChannel>, Range<i64>)>) {
 
 impl Client {
     async fn connect(bench: &args::Clients, target: &Target, number: u32, seen: &Rc<Seen>) -> Result<Client> {
-        let library = target.pick_library(number as usize).map(|shared| {
-            if bench.share_connections { shared.client.clone() } else { target.new_client(number as usize) }
-        });
+        let library = match target.pick_library(number as usize) {
+            Some(shared) if bench.share_connections => Some(shared.client.clone()),
+            Some(_) => Some(target.cluster_client(number as usize)?),
+            None => None,
+        };
         let lease = if bench.share_connections || bench.http || library.is_some() {
             target.lease(number as usize)
         } else {

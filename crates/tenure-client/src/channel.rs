@@ -409,10 +409,7 @@ impl Client {
             let Some(ended) = ended else { break };
             let (step, ended) = ended.map_err(|_| ClientError::SHUT_DOWN)?;
             match ended {
-                Ok(link) => {
-                    shared.timeout_backoff.set_outage(false);
-                    return Ok(self.slot().current.get_or_insert(link).clone());
-                }
+                Ok(link) => return Ok(self.slot().current.get_or_insert(link).clone()),
                 Err(why) => {
                     let name = &shared.endpoints[(next + step) % count].name;
                     log!(debug, endpoint = name, %why, "cannot connect");
@@ -420,7 +417,6 @@ impl Client {
                 }
             }
         }
-        shared.timeout_backoff.set_outage(true);
         tried.sort_unstable_by_key(|(step, ..)| *step);
         Err(ClientError::Connect { tried: tried.into_iter().map(|(_, name, why)| (name, why)).collect() })
     }

@@ -85,6 +85,11 @@ impl Client {
         Ok(self.member_history().await?.map(|member| member.id))
     }
 
+    /// `None` if the member does not tell it.
+    pub(crate) async fn member_uptime(&self) -> Result<Option<Duration>, ClientError> {
+        Ok(self.member_history().await?.map(|member| member.uptime).filter(|uptime| !uptime.is_zero()))
+    }
+
     /// Like [`Client::history_id`], with the uptime of the member that has answered.
     pub(crate) async fn member_history(&self) -> Result<Option<MemberHistory>, ClientError> {
         match self.upgrade_status().await {

@@ -93,6 +93,10 @@ impl Position for LeasePosition {
         Ok((response.metadata().contains_key(HEARTBEATS), response.into_inner()))
     }
 
+    fn is_staggered(&self) -> bool {
+        !self.request.late_key_prefixes.is_empty()
+    }
+
     fn shows_life(has_heartbeats: &bool) -> bool {
         *has_heartbeats
     }

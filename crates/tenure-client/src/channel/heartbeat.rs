@@ -26,6 +26,8 @@ pub struct Heartbeat {
     pub compact_revision: i64,
     /// The timeline may lack the events `late` and `recovered` up to this date.
     pub lateness_lost_until_unix_ms: u64,
+    /// How many streams the member has.
+    pub(super) stream_count: u32,
     received_at: Instant,
 }
 
@@ -52,12 +54,14 @@ impl Client {
     }
 
     pub(super) fn note_heartbeat(&self, link: &Link, raft_term: u64, heartbeat: &WatchHeartbeat) {
-        let WatchHeartbeat { compact_revision, lateness_lost_until_unix_ms, is_direct, .. } = *heartbeat;
+        let WatchHeartbeat { compact_revision, lateness_lost_until_unix_ms, is_direct, stream_count, .. } =
+            *heartbeat;
         link.connection.is_direct.store(is_direct, Ordering::Relaxed);
         self.shared.timeout_backoff.note_answer();
         let received_at = Instant::now();
         *link.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(received_at);
-        let heartbeat = Heartbeat { raft_term, compact_revision, lateness_lost_until_unix_ms, received_at };
+        let heartbeat =
+            Heartbeat { raft_term, compact_revision, lateness_lost_until_unix_ms, stream_count, received_at };
         self.shared.heartbeat.send_replace(Some(heartbeat));
     }
 }

@@ -94,6 +94,8 @@ pub(crate) struct RenewalStream<R: Renewal> {
     is_settled: bool,
     /// The last renewal failed, so the next one is a retry.
     has_failed: bool,
+    /// It failed only after its hedge delay, so the lease has less time left.
+    has_failed_late: bool,
 }
 
 /// A stream without a renewal on its way.
@@ -122,6 +124,7 @@ impl<R: Renewal> RenewalStream<R> {
             hedges_late: false,
             is_settled: true,
             has_failed: false,
+            has_failed_late: false,
         }
     }
 
@@ -134,7 +137,7 @@ impl<R: Renewal> RenewalStream<R> {
         let mut renewal = if self.has_failed { renewal.without_delay() } else { renewal };
         let server_delay = renewal.delay();
         let is_single = self.client.endpoints().count() == 1;
-        let hedge_delay = if self.hedges_late && !self.has_failed && !is_single {
+        let hedge_delay = if self.hedges_late && !self.has_failed_late && !is_single {
             timeout.min(LATE_HEDGE_TIMEOUT_MAX).mul_f64(rand::random_range(LATE_HEDGE_SHARES))
         } else {
             hedge_delay(timeout.min(self.needed_within), server_delay)
@@ -190,6 +193,7 @@ impl<R: Renewal> RenewalStream<R> {
         let may_be_copied = began.until(Moment::now()) >= hedge_delay;
         self.is_settled = answered.is_ok() && !may_be_copied;
         self.has_failed = answered.is_err();
+        self.has_failed_late = self.has_failed && (self.has_failed_late || may_be_copied);
         if let (Err(_), Some(link)) = (&answered, &asked) {
             self.client.give_up(link);
         }

@@ -42,9 +42,6 @@ pub(crate) trait Position: Send + 'static {
     /// Must be kept as long as the stream.
     type Requests: Debug + Send;
 
-    /// Whether a reconnect is so expensive that a large fleet must spread them; see [`Stagger`].
-    const IS_STAGGERED: bool = false;
-
     /// The request for a stream that continues here.
     fn request(&self) -> Self::Request;
 
@@ -74,6 +71,11 @@ pub(crate) trait Position: Send + 'static {
     /// Whether the program misses nothing if the stream is opened again. Only then does it follow a client that moves home.
     fn resumes_without_loss(&self) -> bool {
         true
+    }
+
+    /// Whether each agent has such a stream, so that a large fleet must spread their reconnects; see [`Stagger`].
+    fn is_staggered(&self) -> bool {
+        false
     }
 
     /// The next answer is the first one on a stream.
@@ -266,6 +268,7 @@ impl<P: Position> ResumableStream<P> {
         match self.opening.join_next().await.and_then(Result::ok).ok_or(ClientError::SHUT_DOWN)? {
             Ok((stream, answer)) => {
                 self.stream = Some(stream);
+                self.stagger = Stagger::default();
                 self.position.restart();
                 self.handle_response(answer)
             }
@@ -277,17 +280,15 @@ impl<P: Position> ResumableStream<P> {
         let client = self.client.clone();
         let request = self.position.request();
         let pause = self.next_pause;
-        let staggered = self.stagger.pause();
+        let asked = client.clone();
+        // Boxed, because few streams need this large future.
+        let staggered = self.stagger.pause(async move { Box::pin(asked.member_uptime()).await });
         let accepted_by = Arc::clone(&self.accepted_by);
         self.opening.spawn(async move {
             if !pause.is_zero() {
                 time::sleep(pause).await;
             }
-            if P::IS_STAGGERED {
-                // This tells a failover from an outage.
-                client.link().await?;
-                staggered.await;
-            }
+            staggered.await?;
             let link = client.link().await?;
             let activity = Arc::<Activity>::default();
             let attempt = || Stream::<P>::open(&client, &link, request.clone(), &activity, &accepted_by);
@@ -310,7 +311,6 @@ impl<P: Position> ResumableStream<P> {
         let has_heartbeat = P::heartbeat(&answer).is_some();
         if let (Some(header), Some(heartbeat)) = (P::header(&answer), P::heartbeat(&answer)) {
             self.client.note_heartbeat(link, header.raft_term, heartbeat);
-            self.stagger.stream_count = heartbeat.stream_count;
             if clock_sent_at.elapsed() >= CLOCK_INTERVAL {
                 *clock_sent_at = Instant::now();
                 P::request_progress(requests);
@@ -340,7 +340,8 @@ impl<P: Position> ResumableStream<P> {
     fn failed(&mut self, error: ClientError) -> Result<bool, ClientError> {
         if let Some(stream) = self.stream.take() {
             self.client.give_up(&stream.link);
-            self.stagger.note_broken_stream();
+            let heartbeat = self.client.recent_heartbeat().filter(|_| self.position.is_staggered());
+            self.stagger.note_broken_stream(heartbeat.map_or(0, |heartbeat| heartbeat.stream_count));
         } else if matches!(error, ClientError::Connect { .. }) {
             self.stagger.note_outage();
         }

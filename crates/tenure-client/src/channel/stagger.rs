@@ -1,4 +1,4 @@
-//! Spreads the reconnects of expensive streams over a time that grows with their number. If thousands of agents resumed all their watches at
+//! Spreads the reconnects of the agents' streams over a time that grows with their number. If thousands of agents resumed all their watches at
 //! once, the members would have no time for renewals.
 
 use std::{sync::Arc, time::Duration};
@@ -8,7 +8,9 @@ use tokio::{
     time::{self, Instant},
 };
 
-/// For each stream of the failed member. A member needs about half of this time to resume the watches of an agent.
+use crate::error::ClientError;
+
+/// For each stream of the failed member. Resuming the watches of an agent takes about this much CPU time, on both sides together.
 const TIME_PER_STREAM: Duration = Duration::from_millis(8);
 
 /// The streams of a smaller cluster reconnect at once.
@@ -16,48 +18,71 @@ const STREAMS_FREE: u32 = 32;
 
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(6);
 
-/// If no member is reachable, the streams of all members come back together.
-const OUTAGE_FACTOR: u32 = 3;
-const OUTAGE_TIME_MAX: Duration = Duration::from_secs(12);
+/// After an outage, the streams of all members come back together.
+const OUTAGE_FACTOR: u32 = 4;
+const OUTAGE_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Stagger {
-    /// From the last heartbeat.
-    pub(super) stream_count: u32,
-    resume_at: Option<Instant>,
+    /// `None` if the stream need not wait.
+    plan: Option<Plan>,
     hurry: Arc<Notify>,
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Plan {
+    broken_at: Instant,
+    resume_at: Instant,
+    outage_pause: Duration,
+}
+
 impl Stagger {
-    pub(super) fn note_broken_stream(&mut self) {
-        self.resume_within(self.time_needed().min(FAILOVER_TIME_MAX));
+    /// The member had this many streams.
+    pub(super) fn note_broken_stream(&mut self, stream_count: u32) {
+        let needed = TIME_PER_STREAM * stream_count.saturating_sub(STREAMS_FREE);
+        self.plan = (!needed.is_zero()).then(|| {
+            let (broken_at, share) = (Instant::now(), rand::random());
+            Plan {
+                broken_at,
+                resume_at: broken_at + needed.min(FAILOVER_TIME_MAX).mul_f64(share),
+                outage_pause: (needed * OUTAGE_FACTOR).min(OUTAGE_TIME_MAX).mul_f64(share),
+            }
+        });
     }
 
+    /// No member is reachable.
     pub(super) fn note_outage(&mut self) {
-        self.resume_within((self.time_needed() * OUTAGE_FACTOR).min(OUTAGE_TIME_MAX));
-    }
-
-    fn time_needed(&self) -> Duration {
-        TIME_PER_STREAM * self.stream_count.saturating_sub(STREAMS_FREE)
-    }
-
-    fn resume_within(&mut self, time: Duration) {
-        self.resume_at = (!time.is_zero()).then(|| Instant::now() + time.mul_f64(rand::random()));
+        if let Some(plan) = &mut self.plan {
+            plan.resume_at = Instant::now() + plan.outage_pause;
+        }
     }
 
     /// Ends the pause, because a caller waits for the stream.
     pub(super) fn hurry(&mut self) {
-        self.resume_at = None;
+        self.plan = None;
         self.hurry.notify_waiters();
     }
 
-    /// Returns when the stream may reconnect.
-    pub(super) fn pause(&self) -> impl Future<Output = ()> + use<> {
+    /// Returns when the stream may reconnect. `uptime` asks the next member. If that has restarted too, there was an outage.
+    pub(super) fn pause<F>(&self, uptime: F) -> impl Future<Output = Result<(), ClientError>> + use<F>
+    where
+        F: Future<Output = Result<Option<Duration>, ClientError>>,
+    {
         let hurried = Arc::clone(&self.hurry).notified_owned();
-        let resume_at = self.resume_at;
+        let plan = self.plan;
         async move {
-            if let Some(at) = resume_at {
-                let _ = time::timeout_at(at, hurried).await;
+            let Some(Plan { broken_at, resume_at, outage_pause }) = plan else { return Ok(()) };
+            let wait = async {
+                time::sleep_until(resume_at).await;
+                if let Some(uptime) = uptime.await?.filter(|uptime| *uptime < broken_at.elapsed()) {
+                    time::sleep(outage_pause.saturating_sub(uptime)).await;
+                }
+                Ok(())
+            };
+            tokio::select! {
+                biased;
+                () = hurried => Ok(()),
+                waited = wait => waited,
             }
         }
     }
@@ -67,36 +92,47 @@ impl Stagger {
 mod tests {
     use super::*;
 
-    async fn longest_pause(stream_count: u32, note: fn(&mut Stagger)) -> Duration {
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum Fault {
+        Failover,
+        Restart,
+        Outage,
+    }
+
+    async fn longest_pause_s(stream_count: u32, fault: Fault) -> f64 {
         let mut longest = Duration::ZERO;
         for _ in 0..1000 {
-            let mut stagger = Stagger { stream_count, ..Stagger::default() };
-            let began = Instant::now();
-            note(&mut stagger);
-            stagger.pause().await;
+            let (mut stagger, began) = (Stagger::default(), Instant::now());
+            stagger.note_broken_stream(stream_count);
+            if fault == Fault::Outage {
+                stagger.note_outage();
+            }
+            let uptime = async {
+                Ok(Some(if fault == Fault::Restart { began.elapsed().mul_f64(0.999) } else { Duration::MAX }))
+            };
+            stagger.pause(uptime).await.unwrap();
             longest = longest.max(began.elapsed());
         }
-        longest
+        longest.as_secs_f64().round()
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_pauses_grow_with_the_fleet_up_to_a_limit() {
-        for (stream_count, failover_s, outage_s) in [(32, 0.0, 0.0), (282, 2.0, 6.0), (u32::MAX, 6.0, 12.0)] {
-            let failover = longest_pause(stream_count, Stagger::note_broken_stream).await;
-            let outage = longest_pause(stream_count, Stagger::note_outage).await;
-            assert!((0.9 * failover_s..=failover_s).contains(&failover.as_secs_f64()), "{failover:?}");
-            assert!((0.9 * outage_s..=outage_s).contains(&outage.as_secs_f64()), "{outage:?}");
+        for (stream_count, failover_s, outage_s) in [(32, 0.0, 0.0), (282, 2.0, 8.0), (u32::MAX, 6.0, 20.0)] {
+            assert_eq!(longest_pause_s(stream_count, Fault::Failover).await, failover_s);
+            assert_eq!(longest_pause_s(stream_count, Fault::Restart).await, outage_s);
+            assert_eq!(longest_pause_s(stream_count, Fault::Outage).await, outage_s);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_waiting_caller_ends_the_pause() {
-        let began = Instant::now();
-        let mut stagger = Stagger { resume_at: Some(began + OUTAGE_TIME_MAX), ..Stagger::default() };
-        let pause = stagger.pause();
+        let (mut stagger, began) = (Stagger::default(), Instant::now());
+        stagger.note_broken_stream(u32::MAX);
+        let pause = stagger.pause(async { Ok(None) });
         stagger.hurry();
-        pause.await;
-        stagger.pause().await;
+        pause.await.unwrap();
+        stagger.pause(async { Ok(None) }).await.unwrap();
         assert_eq!(began.elapsed(), Duration::ZERO);
     }
 }

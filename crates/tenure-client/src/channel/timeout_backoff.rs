@@ -16,8 +16,6 @@ pub(super) struct TimeoutBackoff {
     is_on: AtomicBool,
     /// The connections that were opened lately. Each answer halves it.
     connection_count: AtomicU32,
-    /// The last attempt to connect has failed at all endpoints.
-    is_outage: AtomicBool,
 }
 
 impl TimeoutBackoff {
@@ -26,13 +24,10 @@ impl TimeoutBackoff {
         1 << STEPS_MAX.min(self.connection_count.load(Ordering::Relaxed) / CONNECTIONS_PER_STEP)
     }
 
-    /// The same for the time after which the next endpoint is tried too. After an outage, all clients connect at once, so members are slow.
+    /// The same for the time after which the next endpoint is tried too. It is always long, because after a restart of the members, all
+    /// agents connect at once.
     pub(super) fn connect_factor(&self) -> u32 {
-        if self.is_outage.load(Ordering::Relaxed) { 1 << STEPS_MAX } else { self.factor() }
-    }
-
-    pub(super) fn set_outage(&self, is_outage: bool) {
-        self.is_outage.store(is_outage && self.is_on.load(Ordering::Relaxed), Ordering::Relaxed);
+        if self.is_on.load(Ordering::Relaxed) { 1 << STEPS_MAX } else { 1 }
     }
 
     pub(super) fn note_connection(&self) {

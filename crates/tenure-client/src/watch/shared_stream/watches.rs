@@ -240,7 +240,9 @@ impl resumable_stream::Position for Watches {
     /// It has at most a few requests for each watch.
     type Requests = mpsc::UnboundedSender<pb::WatchRequest>;
 
-    const IS_STAGGERED: bool = true;
+    fn is_staggered(&self) -> bool {
+        true
+    }
 
     fn request(&self) {}
 

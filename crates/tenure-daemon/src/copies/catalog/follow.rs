@@ -11,8 +11,14 @@ use crate::{copies::history::History, problem::Problem};
 /// How often the date of a copy is updated while it has no changes.
 const AGE_EVERY: Duration = Duration::from_secs(1);
 
-/// The same for a single service whose history is known, unless it is about to become outdated. An agent can follow a thousand of them.
+/// The same for a single service whose history is known. An agent can follow a thousand of them.
 const IDLE_AGE_EVERY: Duration = Duration::from_secs(3);
+
+/// Ends shortly before a copy of this age would count as outdated, because the cluster may have confirmed it since.
+fn idle_pause(age: Duration) -> Duration {
+    let left = OUTDATED_AFTER.checked_sub(age);
+    left.map_or(IDLE_AGE_EVERY, |left| left.saturating_sub(AGE_EVERY / 2).clamp(AGE_EVERY, IDLE_AGE_EVERY))
+}
 
 impl Catalog {
     /// Passes to `confirm` when the cluster last confirmed the copy. Returns if there is no first copy, or if the user has lost the
@@ -53,8 +59,8 @@ impl Catalog {
             }
             let mut batch = mem::take(&mut next_batch);
             if batch.is_empty() {
-                let is_idle = service.is_some() && is_explained && (age <= OUTDATED_AFTER / 2 || is_old);
-                let pause = if is_idle { IDLE_AGE_EVERY } else { AGE_EVERY };
+                let is_idle = service.is_some() && is_explained;
+                let pause = if is_idle { idle_pause(age) } else { AGE_EVERY };
                 batch = timeout(pause, self.receive(&mut follower)).await.unwrap_or_default();
             }
             let mut causes = follower.take_causes();
