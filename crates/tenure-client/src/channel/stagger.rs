@@ -18,9 +18,9 @@ const STREAMS_FREE: u32 = 32;
 
 const FAILOVER_TIME_MAX: Duration = Duration::from_secs(6);
 
-/// After an outage, the streams of all members come back together.
-const OUTAGE_FACTOR: u32 = 4;
-const OUTAGE_TIME_MAX: Duration = Duration::from_secs(20);
+/// After a restart of all members, all their streams come back together.
+const RESTART_FACTOR: u32 = 4;
+const RESTART_TIME_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Stagger {
@@ -33,7 +33,8 @@ pub(super) struct Stagger {
 struct Plan {
     broken_at: Instant,
     resume_at: Instant,
-    outage_pause: Duration,
+    failover_pause: Duration,
+    restart_pause: Duration,
 }
 
 impl Stagger {
@@ -42,18 +43,20 @@ impl Stagger {
         let needed = TIME_PER_STREAM * stream_count.saturating_sub(STREAMS_FREE);
         self.plan = (!needed.is_zero()).then(|| {
             let (broken_at, share) = (Instant::now(), rand::random());
+            let failover_pause = needed.min(FAILOVER_TIME_MAX).mul_f64(share);
             Plan {
                 broken_at,
-                resume_at: broken_at + needed.min(FAILOVER_TIME_MAX).mul_f64(share),
-                outage_pause: (needed * OUTAGE_FACTOR).min(OUTAGE_TIME_MAX).mul_f64(share),
+                resume_at: broken_at + failover_pause,
+                failover_pause,
+                restart_pause: (needed * RESTART_FACTOR).min(RESTART_TIME_MAX).mul_f64(share),
             }
         });
     }
 
-    /// No member is reachable.
+    /// No member is reachable. The next attempt waits again, so that the agents stay apart.
     pub(super) fn note_outage(&mut self) {
         if let Some(plan) = &mut self.plan {
-            plan.resume_at = Instant::now() + plan.outage_pause;
+            plan.resume_at = Instant::now() + plan.failover_pause;
         }
     }
 
@@ -63,7 +66,7 @@ impl Stagger {
         self.hurry.notify_waiters();
     }
 
-    /// Returns when the stream may reconnect. `uptime` asks the next member. If that has restarted too, there was an outage.
+    /// Returns when the stream may reconnect. `uptime` asks the next member. If that has restarted too, the pause is longer.
     pub(super) fn pause<F>(&self, uptime: F) -> impl Future<Output = Result<(), ClientError>> + use<F>
     where
         F: Future<Output = Result<Option<Duration>, ClientError>>,
@@ -71,11 +74,11 @@ impl Stagger {
         let hurried = Arc::clone(&self.hurry).notified_owned();
         let plan = self.plan;
         async move {
-            let Some(Plan { broken_at, resume_at, outage_pause }) = plan else { return Ok(()) };
+            let Some(Plan { broken_at, resume_at, restart_pause }) = plan else { return Ok(()) };
             let wait = async {
                 time::sleep_until(resume_at).await;
                 if let Some(uptime) = uptime.await?.filter(|uptime| *uptime < broken_at.elapsed()) {
-                    time::sleep(outage_pause.saturating_sub(uptime)).await;
+                    time::sleep(restart_pause.saturating_sub(uptime)).await;
                 }
                 Ok(())
             };
@@ -118,10 +121,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_pauses_grow_with_the_fleet_up_to_a_limit() {
-        for (stream_count, failover_s, outage_s) in [(32, 0.0, 0.0), (282, 2.0, 8.0), (u32::MAX, 6.0, 20.0)] {
+        for (stream_count, failover_s, restart_s) in [(32, 0.0, 0.0), (282, 2.0, 8.0), (u32::MAX, 6.0, 20.0)]
+        {
             assert_eq!(longest_pause_s(stream_count, Fault::Failover).await, failover_s);
-            assert_eq!(longest_pause_s(stream_count, Fault::Restart).await, outage_s);
-            assert_eq!(longest_pause_s(stream_count, Fault::Outage).await, outage_s);
+            assert_eq!(longest_pause_s(stream_count, Fault::Restart).await, restart_s);
+            assert_eq!(longest_pause_s(stream_count, Fault::Outage).await, failover_s);
         }
     }
 
