@@ -21,6 +21,7 @@ mod lag;
 pub(crate) mod large;
 mod leader;
 mod logout;
+mod long_scans;
 mod permission;
 mod reflection;
 pub(crate) mod tenure;
@@ -48,6 +49,7 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
 use self::confirmations::Confirmations;
+use self::long_scans::LongScans;
 use crate::auth::Auth;
 use crate::calls::caller::Caller;
 use crate::calls::response_memory::ResponseMemory;
@@ -123,6 +125,7 @@ pub(crate) struct Context {
     /// Limits the snapshots that are sent to clients at the same time.
     pub(crate) snapshots: Arc<Semaphore>,
     pub(crate) confirmations: Arc<Confirmations>,
+    pub(crate) long_scans: Arc<LongScans>,
     pub(crate) started_at: Instant,
 }
 

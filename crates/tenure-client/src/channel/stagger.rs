@@ -74,7 +74,7 @@ impl Stagger {
         let hurried = Arc::clone(&self.hurry).notified_owned();
         let plan = self.plan;
         async move {
-            let Some(Plan { broken_at, resume_at, restart_pause }) = plan else { return Ok(()) };
+            let Some(Plan { broken_at, resume_at, restart_pause, .. }) = plan else { return Ok(()) };
             let wait = async {
                 time::sleep_until(resume_at).await;
                 if let Some(uptime) = uptime.await?.filter(|uptime| *uptime < broken_at.elapsed()) {

@@ -37,7 +37,7 @@ pub(crate) use self::{
 use super::index::SavedIndexes;
 pub(crate) use super::index::Scope;
 use crate::{
-    copies::instance::CheckedInstance,
+    copies::{history::RetryLock, instance::CheckedInstance},
     local::Local,
     problem::{Problem, Result},
 };
@@ -68,6 +68,7 @@ pub(crate) struct Catalog {
     /// Set once the agent has resumed its own and its unconfirmed instances, which the first read must find.
     may_read: SetOnce<()>,
     singles: Mutex<Singles>,
+    retry_lock: RetryLock,
     /// The part of the list that comes from the saved copy.
     saved: Mutex<Coverage>,
     /// When the agent stopped waiting for its first read. From then on, it answers with what it has.
@@ -102,6 +103,7 @@ impl Catalog {
             demand: watch::Sender::default(),
             may_read: SetOnce::new(),
             singles: Mutex::default(),
+            retry_lock: RetryLock::default(),
             saved: Mutex::default(),
             started_at: watch::Sender::new(None),
             missing_changed: Notify::new(),

@@ -10,8 +10,8 @@ use tenure_agent::services::{Causes, Follower};
 use tenure_client::{Client, RetryPause};
 use tokio::{join, time::timeout};
 
-pub(crate) use self::keys::KeyHistory;
 use self::lateness::Lateness;
+pub(crate) use self::{keys::KeyHistory, lateness::RetryLock};
 use super::index::{Positions, Source};
 
 /// A change waits this long for its position. After that, it is shown with a local index.
@@ -42,12 +42,12 @@ pub(crate) struct Explanation {
 }
 
 impl History {
-    pub(super) fn start(client: &Client, follower: &Follower) -> History {
+    pub(super) fn start(client: &Client, follower: &Follower, retry_lock: &RetryLock) -> History {
         let prefixes = &follower.prefixes;
         History {
             instances: KeyHistory::start(client, &prefixes.instances, Source::Instances),
             maintenance: KeyHistory::start(client, &prefixes.maintenance, Source::Maintenance),
-            lateness: Lateness::start(client, &prefixes.instances, follower.lease_news.clone()),
+            lateness: Lateness::start(client, &prefixes.instances, follower.lease_news.clone(), retry_lock),
             is_first: true,
         }
     }

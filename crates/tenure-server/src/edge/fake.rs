@@ -134,6 +134,7 @@ impl Fake {
             auth: auth(),
             snapshots: Arc::new(Semaphore::new(4)),
             confirmations: Arc::default(),
+            long_scans: Arc::default(),
             started_at: tokio::time::Instant::now(),
         };
         Fake { ctx, stop, tell, lose_leader }

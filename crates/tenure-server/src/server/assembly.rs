@@ -151,6 +151,7 @@ impl<I: Io> Parts<'_, I> {
             auth: Arc::new(auth),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             confirmations: Arc::default(),
+            long_scans: Arc::default(),
             started_at: tokio::time::Instant::now(),
         };
         let http = Arc::new(Http {

@@ -34,7 +34,7 @@ impl Catalog {
         }
         follower.has_checks = true;
         let first = follower.changes().await;
-        let mut history = History::start(&self.services.client, &follower);
+        let mut history = History::start(&self.services.client, &follower, &self.retry_lock);
         let mut causes = follower.take_causes();
         let orders = mem::take(&mut causes.orders);
         history.look_up(causes).await;

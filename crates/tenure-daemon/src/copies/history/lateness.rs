@@ -12,7 +12,7 @@ use tenure_client::{
     events::{ListEventsRequest, TimelineEntry},
 };
 use tokio::{
-    sync::{Notify, watch},
+    sync::{Mutex, Notify, watch},
     task::JoinSet,
     time::{Instant, timeout, timeout_at},
 };
@@ -31,6 +31,9 @@ const KINDS: [&str; 2] = ["late", "recovered"];
 /// A search for the newest event passes all events of other kinds. With these frequent ones, it ends early.
 const OTHER_KINDS: [&str; 5] =
     ["override_set", "override_ended", "job_failed", "lock_broken", "leader_changed"];
+
+/// The services of an agent retry their reads one at a time, so that a slow cluster can finish them.
+pub(crate) type RetryLock = Arc<Mutex<()>>;
 
 pub(super) struct Lateness {
     state: watch::Sender<State>,
@@ -58,11 +61,23 @@ struct Event {
 
 impl Lateness {
     /// `news` changes whenever the timeline may have new events for this prefix.
-    pub(super) fn start(client: &Client, prefix: &str, news: watch::Receiver<()>) -> Lateness {
+    pub(super) fn start(
+        client: &Client,
+        prefix: &str,
+        news: watch::Receiver<()>,
+        retry_lock: &RetryLock,
+    ) -> Lateness {
         let state = watch::Sender::default();
         let must_read = Arc::default();
         let mut task = JoinSet::new();
-        task.spawn(follow(client.clone(), prefix.to_owned(), state.clone(), Arc::clone(&must_read), news));
+        task.spawn(follow(
+            client.clone(),
+            prefix.to_owned(),
+            state.clone(),
+            Arc::clone(&must_read),
+            news,
+            Arc::clone(retry_lock),
+        ));
         Lateness { state, must_read, _task: task }
     }
 
@@ -137,20 +152,27 @@ async fn follow(
     state: watch::Sender<State>,
     must_read: Arc<Notify>,
     mut news: watch::Receiver<()>,
+    retry_lock: RetryLock,
 ) {
     let mut after = String::new();
     let mut poll_at = Instant::now();
     let mut pause = RETRY_PAUSE;
+    let mut is_retry = false;
     loop {
         let is_poll = poll_at <= Instant::now();
-        match Box::pin(read(&client, &prefix, &mut after, is_poll, &state)).await {
+        let locked = if is_retry { Some(retry_lock.lock().await) } else { None };
+        let result = Box::pin(read(&client, &prefix, &mut after, is_poll, &state)).await;
+        drop(locked);
+        match result {
             Err(error) if error.is_transient() => {
                 tracing::debug!(%error, "cannot read the timeline of late leases");
                 pause.wait().await;
+                is_retry = true;
                 continue;
             }
             result => state.send_modify(|state| state.has_timeline = Some(result.is_ok())),
         }
+        is_retry = false;
         pause.reset();
         if is_poll {
             poll_at = Instant::now() + POLL_EVERY;

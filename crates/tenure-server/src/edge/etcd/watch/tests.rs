@@ -74,6 +74,7 @@ fn context(handle: Handle) -> (Context, tokio::sync::watch::Sender<bool>) {
         auth: fake::auth(),
         snapshots: Arc::new(tokio::sync::Semaphore::new(1)),
         confirmations: Arc::default(),
+        long_scans: Arc::default(),
         started_at: tokio::time::Instant::now(),
     };
     (ctx, stop)

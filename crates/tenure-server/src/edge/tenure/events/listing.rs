@@ -99,6 +99,7 @@ impl<'a> Listing<'a> {
 
     /// Reads the rest of the scan. Returns false if the page is complete before that.
     async fn read(&mut self) -> Result<bool, Status> {
+        let mut admitted = None;
         loop {
             let Slice { events, next, gaps, .. } = slice(self.ctx, self.scan, &self.query.filter).await?;
             // Events can be dropped between two slices.
@@ -110,6 +111,9 @@ impl<'a> Listing<'a> {
             match next {
                 Some(next) if has_room => self.scan.skip_to(next),
                 _ => return Ok(has_room),
+            }
+            if admitted.is_none() {
+                admitted = Some(self.ctx.long_scans.admit().await);
             }
         }
     }
