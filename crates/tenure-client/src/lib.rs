@@ -104,6 +104,9 @@ pub use renew::{
 pub use retry_pause::RetryPause;
 pub use tenure_proto::{authpb, etcdserverpb, health, limits, mvccpb};
 pub use tls::{Certificates, Pem, Tls};
-#[doc(hidden)]
-pub use watch::shared_stream::{KeyWatch, SharedStream, SharedWatcher};
 pub use watch::{Filter, Notice, Watch, Watcher};
+#[doc(hidden)]
+pub use watch::{
+    Update,
+    shared_stream::{KeyWatch, SharedStream, SharedWatcher},
+};

@@ -11,7 +11,7 @@ use tenure_agent::services::{
     node::{NODES, key, record_key},
 };
 use tenure_client::{
-    Get, SharedWatcher, Txn, Watch,
+    Get, SharedWatcher, Txn, Update, Watch,
     etcdserverpb::range_request::{SortOrder, SortTarget},
     kv::records,
     mvccpb::{Event, KeyValue, event::EventType},
@@ -46,6 +46,8 @@ pub(super) struct PartialCopy {
     history: KeyHistory,
     /// All selected nodes are as of this revision.
     revision: i64,
+    /// On how many streams the watch has started.
+    start_count: u64,
 }
 
 impl Nodes {
@@ -121,6 +123,7 @@ impl Nodes {
             watcher,
             history: KeyHistory::start(&self.client, prefix, Source::Nodes),
             revision,
+            start_count: 1,
         };
         let written = newest.kvs.into_iter().map(|one| (one.key, one.mod_revision)).collect();
         copy.look_up(KeyChanges { written, may_have_deletions: true, revision }).await;
@@ -138,17 +141,11 @@ impl Nodes {
         let mut wanted = self.wanted.subscribe();
         let mut drop_at = Instant::now() + DROP_EVERY;
         let mut added_count = 0;
-        let mut start_count = 1;
         while self.may_be_partial() {
             let result = tokio::select! {
                 biased;
                 update = copy.watcher.next_update() => match update {
-                    Ok(update) if update.start_count > start_count => {
-                        start_count = update.start_count;
-                        // This fails if the cluster's data was replaced, and its revision has gone back.
-                        self.read_keys(&[self.local.node.name.clone()].into(), copy.revision).await.map(drop)
-                    }
-                    Ok(update) => self.apply(update.events, update.next_revision - 1, &mut copy).await,
+                    Ok(update) => self.take_in(update, &mut copy).await,
                     Err(error) => Err(error.into()),
                 },
                 () = async { _ = wanted.wait_for(|wanted| !wanted.is_empty()).await } => {
@@ -158,7 +155,7 @@ impl Nodes {
                         self.drop_unused();
                     }
                     added_count += names.len();
-                    self.add(names, copy.revision).await
+                    self.add(names, &mut copy).await
                 }
                 () = copy.history.until_complete(), if !copy.history.is_complete() => {
                     self.show(BTreeSet::new(), &copy);
@@ -181,6 +178,15 @@ impl Nodes {
                 return;
             }
         }
+    }
+
+    async fn take_in(&self, update: Update, copy: &mut PartialCopy) -> Result<()> {
+        if update.start_count <= copy.start_count {
+            return self.apply(update.events, update.next_revision - 1, copy).await;
+        }
+        copy.start_count = update.start_count;
+        // This fails if the cluster's data was replaced, and its revision has gone back.
+        self.read_keys(&[self.local.node.name.clone()].into(), copy.revision).await.map(drop)
     }
 
     async fn apply(&self, events: Vec<Event>, revision: i64, copy: &mut PartialCopy) -> Result<()> {
@@ -230,13 +236,33 @@ impl Nodes {
     }
 
     /// Selects these nodes. Nothing has changed in the cluster.
-    async fn add(&self, names: BTreeSet<String>, revision: i64) -> Result<()> {
-        let keys = self.read_keys(&names, revision).await?;
+    async fn add(&self, names: BTreeSet<String>, copy: &mut PartialCopy) -> Result<()> {
+        let mut keys = self.read_keys(&names, copy.revision).await?;
+        let found = BTreeSet::from_iter(keys.iter().filter_map(|one| name_of(&one.key)));
+        // A node can be newer than the copy, because the watch is paced.
+        if found.len() < names.len() && self.catch_up(copy).await? {
+            keys = self.read_keys(&names, copy.revision).await?;
+        }
         self.roster().select(names.iter().cloned());
         self.roster().update(false, &keys, &[]);
         self.publish_silently();
         self.wanted.send_modify(|wanted| wanted.retain(|name| !names.contains(name)));
         Ok(())
+    }
+
+    /// Takes in the events that the member holds back. Returns whether the copy has moved on.
+    async fn catch_up(&self, copy: &mut PartialCopy) -> Result<bool> {
+        let before = copy.revision;
+        copy.watcher.demand_answer();
+        while let Ok(update) = timeout(history::WAIT_MAX, copy.watcher.next_update()).await {
+            let update = update?;
+            let is_answer = update.events.is_empty();
+            self.take_in(update, copy).await?;
+            if is_answer {
+                break;
+            }
+        }
+        Ok(copy.revision > before)
     }
 
     fn drop_unused(&self) {

@@ -155,17 +155,23 @@ fn a_repeated_lock_call_gets_its_lock_on_a_full_store_but_not_after_an_unlock() 
 
 #[test]
 fn locks_on_a_slow_cluster_do_not_leave_a_watch_each() {
-    simulate(async || {
-        let cluster = TestCluster::start(1).await;
-        let member = cluster.leader().await;
-        let session = cluster.patient_client("a").session("holder").ttl(600 * SECOND).open().await.unwrap();
-        cluster.slow_disk(member, Duration::from_millis(1100));
-        for number in 0..20 {
-            session.lock(format!("order{number}")).acquire().await.unwrap().release().await.unwrap();
-        }
-        sleep(SECOND).await;
-        assert_eq!(cluster.metric(member, "etcd_debugging_mvcc_watcher_total").await, 16.0);
-    });
+    // Without a proxy, the client stops sending copies once a heartbeat has told it so.
+    for (endpoint, watch_count) in [("proxy", 16.0), ("m1", 2.0)] {
+        simulate(async move || {
+            let cluster = TestCluster::start(1).await;
+            let member = cluster.leader().await;
+            cluster.proxy("proxy", &[]);
+            let options = Options { request_timeout: 60 * SECOND, ..Options::default() };
+            let client = cluster.client_with("a", &[endpoint], options);
+            let session = client.session("holder").ttl(600 * SECOND).open().await.unwrap();
+            cluster.slow_disk(member, Duration::from_millis(1100));
+            for number in 0..20 {
+                session.lock(format!("order{number}")).acquire().await.unwrap().release().await.unwrap();
+            }
+            sleep(SECOND).await;
+            assert_eq!(cluster.metric(member, "etcd_debugging_mvcc_watcher_total").await, watch_count);
+        });
+    }
 }
 
 #[test]
