@@ -18,11 +18,12 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::OptionFuture;
 use tenure_agent::services::{Change, Instance, Services};
 use tenure_client::RetryPause;
 use tokio::{
     sync::{Notify, SetOnce, watch},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use self::{
@@ -117,6 +118,15 @@ impl Catalog {
 
     /// Returns the age of the copy of a service, or of all. It waits if the first copy is being read.
     pub(crate) async fn age(self: &Arc<Self>, service: Option<&str>) -> Result<Duration> {
+        self.age_until(service, None).await
+    }
+
+    /// Like [`Catalog::age`]. If the first read has not ended at `deadline`, the cluster counts as unavailable. The read continues.
+    async fn age_until(
+        self: &Arc<Self>,
+        service: Option<&str>,
+        deadline: Option<Instant>,
+    ) -> Result<Duration> {
         if service.is_none() {
             self.ask_for_all();
         }
@@ -131,16 +141,20 @@ impl Catalog {
             if service.is_some_and(|name| self.is_dormant(name)) && self.is_outdated() {
                 self.wake_dormant(service);
             }
-            tokio::select! {
+            let read = tokio::select! {
                 biased;
-                read = self.confirmed_at(service) => match read {
-                    Err(problem) if problem.is_unavailable() => {
-                        self.wake_dormant(service);
-                        self.fallback(service).await.ok_or(problem)
-                    }
-                    read => read,
-                },
-                Some(confirmed_at) = self.fallback(service) => Ok(confirmed_at),
+                read = self.confirmed_at(service) => read,
+                Some(confirmed_at) = self.fallback(service, !self.follows_singles()) => Ok(confirmed_at),
+                Some(()) = OptionFuture::from(deadline.map(sleep_until)) => {
+                    Err(Problem::unavailable("the cluster has not answered in time"))
+                }
+            };
+            match read {
+                Err(problem) if problem.is_unavailable() => {
+                    self.wake_dormant(service);
+                    self.fallback(service, !self.is_limited()).await.ok_or(problem)
+                }
+                read => read,
             }
         });
         Ok(confirmed_at.await?.elapsed())
@@ -149,7 +163,16 @@ impl Catalog {
     /// Like [`Catalog::age`], for a caller who needs the instances of the service. If they have lost the cluster, this starts their probes,
     /// and waits briefly for a result.
     pub(crate) async fn ask(self: &Arc<Self>, service: Option<&str>) -> Result<Duration> {
-        let age = self.age(service).await?;
+        self.ask_until(service, None).await
+    }
+
+    /// See [`Catalog::age_until`].
+    pub(crate) async fn ask_until(
+        self: &Arc<Self>,
+        service: Option<&str>,
+        deadline: Option<Instant>,
+    ) -> Result<Duration> {
+        let age = self.age_until(service, deadline).await?;
         service.into_iter().for_each(|name| self.list().note_use(name));
         if let Some(name) = service.filter(|name| self.list().ask(name)) {
             self.missing_changed.notify_one();
@@ -193,13 +216,12 @@ impl Catalog {
     }
 
     /// The date of what the agent can answer without the cluster: the saved copy, or else its own instances of the service.
-    async fn fallback(&self, service: Option<&str>) -> Option<Instant> {
+    async fn fallback(&self, service: Option<&str>, allows_own: bool) -> Option<Instant> {
         let started_at = self.until_started().await;
         let saved = self.saved_date(service);
         // The read may have succeeded in the meantime.
         let read = self.all.borrow().clone().and_then(Result::ok);
-        let has_own = !self.follows_singles()
-            && service.is_some_and(|name| self.list().of_service(name).next().is_some());
+        let has_own = allows_own && service.is_some_and(|name| self.list().of_service(name).next().is_some());
         read.or(saved).or(has_own.then(|| started_at - OUTDATED_AFTER))
     }
 

@@ -12,7 +12,7 @@ use hickory_proto::{op::ResponseCode, rr::Name};
 use hyper::StatusCode;
 use ipnet::IpNet;
 use tenure_agent::services::State;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{
     question::{Domain, Question, Reading, parents, readings, without_dc_label},
@@ -38,6 +38,10 @@ const SELECTIONS_SIZE_MAX: usize = 100_000;
 
 /// Resolvers ask again after about two seconds.
 const JOIN_WAIT: Duration = Duration::from_millis(1500);
+
+/// How long a query waits for services that are not in the copy. Each reading of a name can be one, and resolvers give up after 5 s.
+const READ_WAIT: Duration = Duration::from_secs(4);
+const READ_WAIT_IF_CUT_OFF: Duration = Duration::from_millis(500);
 
 pub(super) struct Zone {
     pub(super) agent: Arc<Context>,
@@ -193,14 +197,14 @@ impl Zone {
         host.or_else(of_server).map(Targets::of_hosts)
     }
 
-    async fn check_copy(&self, service: Option<&str>) -> Result<(), Problem> {
-        let age = self.agent.catalog.ask(service).await?;
+    async fn check_copy(&self, service: Option<&str>, deadline: Option<Instant>) -> Result<(), Problem> {
+        let age = self.agent.catalog.ask_until(service, deadline).await?;
         self.agent.nodes.read_for(service).await;
         check_age(age, self.agent.settings.max_stale)
     }
 
     async fn has_copy(&self) -> bool {
-        self.check_copy(None).await.err().is_none_or(|problem| problem.is_forbidden())
+        self.check_copy(None, None).await.err().is_none_or(|problem| problem.is_forbidden())
     }
 
     /// The service `consul`, which lists the cluster's members.
@@ -224,11 +228,15 @@ impl Zone {
     /// Uses the first reading whose service has instances.
     async fn service(&self, name: &str) -> Found {
         let mut otherwise = Found::Missing;
+        let deadline =
+            self.agent.catalog.follows_singles().then(|| {
+                Instant::now() + if self.agent.is_cut_off() { READ_WAIT_IF_CUT_OFF } else { READ_WAIT }
+            });
         for reading in readings(name) {
             if let Some(found) = self.servers(&reading) {
                 return found;
             }
-            match self.check_copy(Some(reading.service)).await {
+            match self.check_copy(Some(reading.service), deadline).await {
                 Ok(()) => {}
                 // Without a copy, the agent may still have its own instances for the next reading.
                 Err(problem) => {

@@ -130,6 +130,21 @@ fn in_an_outage_idle_services_are_answered_and_unknown_ones_fail() {
 }
 
 #[test]
+fn in_an_outage_own_instances_are_answered_even_if_nobody_has_asked_before() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        register(&agent, with_ttl("own")).await;
+        sleep(SECOND).await;
+        cluster.partition("z");
+        sleep(15 * SECOND).await;
+        assert_eq!(ids(&agent, "web").await, ["own"]);
+        put(&cluster, "web/other").await;
+        cluster.heal("z");
+        wait_for_ids(&agent, "web", &["other", "own"]).await;
+    });
+}
+
+#[test]
 fn counting_the_catalog_does_not_delay_the_instances_of_a_file() {
     simulate(async || {
         let (cluster, _first, _) = start(1).await;

@@ -18,11 +18,7 @@ class IdleTest extends ServerFixture {
     void aClientThatWaitsAndWatchesSendsNothingWhileHeartbeatsArrive() throws Exception {
         try (Proxy recorded = Proxy.to(server.endpoint())) {
             Traffic traffic = new Traffic(recorded);
-            AtomicInteger responseCount = new AtomicInteger();
-            recorded.filterResponses((connection, data) -> {
-                responseCount.incrementAndGet();
-                return data;
-            });
+            AtomicInteger responseCount = countResponses(recorded);
             try (Tenure client = settings().endpoints(recorded.endpoint()).build()) {
                 HeldLock held = other.lock(name).acquire();
                 CompletableFuture<HeldLock> waiter = client.lock(name).acquireAsync();
@@ -47,11 +43,7 @@ class IdleTest extends ServerFixture {
         other.config("idle").put("port", 1);
         try (Proxy recorded = Proxy.to(server.endpoint())) {
             Traffic traffic = new Traffic(recorded);
-            AtomicInteger responseCount = new AtomicInteger();
-            recorded.filterResponses((connection, data) -> {
-                responseCount.incrementAndGet();
-                return data;
-            });
+            AtomicInteger responseCount = countResponses(recorded);
             try (Tenure client = settings().endpoints(recorded.endpoint()).build()) {
                 client.services().register(Service.of("idle", "127.0.0.1").port(80));
                 client.services().follow("idle");
@@ -66,5 +58,14 @@ class IdleTest extends ServerFixture {
                 });
             }
         }
+    }
+
+    private static AtomicInteger countResponses(Proxy proxy) {
+        AtomicInteger count = new AtomicInteger();
+        proxy.filterResponses((connection, data) -> {
+            count.incrementAndGet();
+            return data;
+        });
+        return count;
     }
 }

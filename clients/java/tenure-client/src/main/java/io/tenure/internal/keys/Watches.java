@@ -124,8 +124,8 @@ public final class Watches implements Subscription {
     }
 
     /**
-     * Returns a time up to which the watches have reported all changes, or {@code Long.MIN_VALUE}. It needs one stream with heartbeats since
-     * before a read, because the data may be replaced between two streams.
+     * Returns a time up to which the watches have reported all changes, or {@code Long.MIN_VALUE}. It needs one stream with heartbeats
+     * since before a read, because the data may be replaced between two streams.
      */
     public long confirmedAfter(long readAt) {
         return firstHeartbeatAt <= readAt ? confirmedAt : Long.MIN_VALUE;

@@ -15,8 +15,8 @@ import java.util.function.LongConsumer;
 import java.util.function.Supplier;
 
 /**
- * Repeats an operation after each change. Without heartbeats, it also does so every few seconds, because a watch then shows neither an outage
- * nor a restore.
+ * Repeats an operation after each change. Without heartbeats, it also does so every few seconds, because a watch then shows neither an
+ * outage nor a restore.
  */
 public final class Rounds implements Subscription {
     private static final long INTERVAL = 5 * SECOND;
