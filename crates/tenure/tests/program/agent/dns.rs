@@ -580,10 +580,10 @@ fn a_partial_copy_answers_for_a_new_tag_while_the_cluster_hangs() {
     let agent = Agent::start(&server, &["--whole-copy-max=1", "--command-timeout=1h"]);
     register(&agent, json!({"Name": "web", "Address": "10.0.0.7", "Tags": ["v2"]}));
     expect(&agent, &[("web.service.consul", A, "NoError @ 10.0.0.1, @ 10.0.0.2, @ 10.0.0.7")]);
-    server.pause();
+    server.process().pause();
     // This could also be the name of a service that the copy lacks.
     expect(&agent, &[("v2.web.service.consul", A, "NoError @ 10.0.0.7")]);
-    server.resume();
+    server.process().resume();
 }
 
 #[test]
