@@ -44,18 +44,18 @@ func TestWaitersAndCachesSendNothingWhileHeartbeatsArrive(t *testing.T) {
 	must(acquired())(t)
 }
 
-func TestRegistrationsListsAndSetsMakeNoCallsWhileHeartbeatsArrive(t *testing.T) {
+func TestRegistrationsAndSetsMakeNoCallsWhileHeartbeatsArrive(t *testing.T) {
 	c, client, ctx := start(t, 1)
 	c.run("config", "set", "shop", "port", "1")
 	c.register(client, tenure.Service{Name: "web", Address: "a", Port: 80})
-	list, reader := must(client.FollowService(ctx, "web"))(t), must(client.FollowConfig(ctx, "shop", ""))(t)
+	reader := must(client.FollowConfig(ctx, "shop", ""))(t)
 
 	c.until("the client makes no call for longer than any poll pauses", func() bool {
 		before := c.metric(0, "grpc_server_started_total")
 		time.Sleep(6 * time.Second)
 		return c.metric(0, "grpc_server_started_total") == before
 	})
-	c.until("heartbeats confirm the copies", func() bool { return max(list.Age(), reader.Age()) < 5*time.Second })
+	c.until("heartbeats confirm the set", func() bool { return reader.Age() < 5*time.Second })
 	c.run("config", "set", "shop", "port", "2")
 	c.untilItem(reader, "port", "2")
 }

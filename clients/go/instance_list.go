@@ -29,7 +29,7 @@ type InstanceList struct {
 	mu sync.Mutex
 	// late has the revision at which each late lease has ended, or the highest one if it has not.
 	late map[int64]int64
-	// lateAt is when late was last known to be current.
+	// lateAt is when the last read was sent that returned the same leases as late.
 	lateAt time.Duration
 	// decoded has the instances of the last list, by the keys that the cache had then.
 	decoded  map[*mvccpb.KeyValue]Instance
@@ -224,17 +224,11 @@ func (l *InstanceList) watchLeases(ctx context.Context) error {
 	return nil
 }
 
-// confirmLate returns when a read differs from the copy. It reads only while no heartbeats arrive. With them, the member has a quorum,
-// and the watch of leases notices by itself if it goes silent.
+// confirmLate returns when a read differs from the copy. A lease becomes late without a new revision, and heartbeats do not show how far
+// their watch has got.
 func (l *InstanceList) confirmLate(ctx context.Context) {
 	for isSame := true; isSame && sleep(ctx, comparisonInterval); {
 		sent := now()
-		if l.client.hasHeartbeats() {
-			l.mu.Lock()
-			l.lateAt = max(l.lateAt, sent)
-			l.mu.Unlock()
-			continue
-		}
 		late, err := l.readLate(ctx)
 		if err != nil {
 			continue

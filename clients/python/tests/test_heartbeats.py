@@ -31,7 +31,7 @@ def test_waiters_and_watches_send_nothing_while_heartbeats_arrive(server, wireta
         assert next(watch).kv.mod_revision == revision
 
 
-def test_registrations_lists_and_sets_make_no_calls_while_heartbeats_arrive(server, wiretap):
+def test_registrations_and_sets_make_no_calls_while_heartbeats_arrive(server, wiretap):
     def makes_no_call_for_longer_than_any_poll_pauses():
         before = len(wiretap.calls())
         time.sleep(5)
@@ -41,11 +41,10 @@ def test_registrations_lists_and_sets_make_no_calls_while_heartbeats_arrive(serv
     with (
         server.client() as client,
         services.register(client, "idle", "127.0.0.1", 80),
-        services.follow(client, "idle") as instances,
         config.follow(client, "idle") as reader,
     ):
         until(makes_no_call_for_longer_than_any_poll_pauses)
-        until(lambda: max(instances.age, reader.age) < 4)
+        until(lambda: reader.age < 4)
 
 
 @pytest.fixture

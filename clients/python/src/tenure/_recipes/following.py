@@ -133,12 +133,12 @@ class Feed[T]:
         while True:
             await asyncio.sleep(CHECK_PAUSE)
             sent_at, confirmed_at = now(), min(watch.confirmed_at for watch in watches)
-            if sent_at < confirmed_at + _HEARTBEAT_AGE_MAX:
-                self._confirm(confirmed_at)
-                continue
             try:
                 if not await self._is_rest_current():
                     return
+                if sent_at < confirmed_at + _HEARTBEAT_AGE_MAX:
+                    self._confirm(confirmed_at)
+                    continue
                 header = (await self.core.cluster.read(etcd.RangeRequest(key=key, count_only=True))).header
             except Unavailable:
                 # On a slow link, the response waits behind a large event.

@@ -77,7 +77,7 @@ class Listing(Feed[list[Instance]]):
         return {lease.id for lease in leases if lease.state == wire.LATE}
 
     async def _is_rest_current(self) -> bool:
-        """A lease becomes late without a new revision."""
+        """A lease becomes late without a new revision, and heartbeats do not show how far their watch has got."""
         before = set(self._late)
         late = await self._read_late()
         if differing := (late ^ before) & (late ^ self._late):

@@ -577,12 +577,12 @@ fn an_agent_that_restarts_without_its_cluster_answers_unless_the_copy_is_too_old
 fn a_partial_copy_answers_for_a_new_tag_while_the_cluster_hangs() {
     let server = Server::start();
     put_instances(&server, "web", ["10.0.0.1:80", "10.0.0.2:80"].map(str::to_owned).into_iter());
-    let agent = Agent::start(&server, &["--whole-copy-max=1", "--command-timeout=1h"]);
-    register(&agent, json!({"Name": "web", "Address": "10.0.0.7", "Tags": ["v2"]}));
+    let agent = Agent::start(&server, &["--whole-copy-max=1"]);
+    register(&agent, json!({"Name": "web", "Address": "10.0.0.7", "Tags": ["1.2.3.4.5.6.7"]}));
     expect(&agent, &[("web.service.consul", A, "NoError @ 10.0.0.1, @ 10.0.0.2, @ 10.0.0.7")]);
     server.process().pause();
-    // This could also be the name of a service that the copy lacks.
-    expect(&agent, &[("v2.web.service.consul", A, "NoError @ 10.0.0.7")]);
+    // Each dot gives the name of another service that the copy lacks.
+    expect(&agent, &[("1.2.3.4.5.6.7.web.service.consul", A, "NoError @ 10.0.0.7")]);
     server.process().resume();
 }
 
