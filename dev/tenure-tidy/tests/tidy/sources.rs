@@ -55,6 +55,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-daemon/src/copies/catalog/whole.rs", "when a caller last listed all services"),
     ("crates/tenure-daemon/src/copies/leader_poll.rs", "how old the list of members is"),
     ("crates/tenure-daemon/src/copies/servers.rs", "when a caller last read the members"),
+    ("crates/tenure-daemon/src/dns/zone.rs", "how long a query waits for the cluster"),
     ("crates/tenure-daemon/src/nodes/partial.rs", "when to drop unused nodes"),
     ("crates/tenure-agent/src/services/late_watch.rs", "when to read the late leases again"),
     ("crates/tenure-client/src/channel/heartbeat.rs", "whether a heartbeat is overdue"),
