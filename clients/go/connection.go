@@ -169,7 +169,8 @@ func (l *link) replaceIfSilent() {
 		return
 	}
 	if !l.redialing.TryLock() {
-		if l.redialing.Lock(); works(hedgeDelay) {
+		// If the member has only paused, it is now busy with the new connections of all clients.
+		if l.redialing.Lock(); works(silenceMax) {
 			l.redialing.Unlock()
 			return
 		}
