@@ -104,14 +104,17 @@ def bench(arguments: list[str]) -> int:
 
 def hold_clients(count: int, ttl_s: int) -> int:
     def have_all_leases() -> bool:
-        time.sleep(1)
+        time.sleep(2)
+        for number, run in enumerate(runs):
+            if run.poll() is not None:
+                sys.exit((processes.folder / f"c{number}.log").read_text())
         return len(call(20000, "/v3/lease/leases", {}).get("leases", [])) == count
 
     with Processes() as processes:
         members = start_members(processes)
         before_mib = memory_mib(members, "RssAnon")
         command = [TENURE, "bench", "clients", f"--endpoints={ENDPOINTS}", "--library", "--keep", "--goal=lost<=0"]
-        command += [f"--ttl={ttl_s}s", f"--duration={3 * ttl_s}s"]
+        command += [f"--ttl={ttl_s}s", f"--duration={4 * ttl_s // 3}s"]
         counts = [min(CLIENTS_PER_PROCESS, count - first) for first in range(0, count, CLIENTS_PER_PROCESS)]
         runs = [processes.start(f"c{number}", *command, f"--clients={one}") for number, one in enumerate(counts)]
         wait_until(have_all_leases)
@@ -249,7 +252,7 @@ def main() -> int:
     modes.add_parser("bench")
     clients = modes.add_parser("clients")
     clients.add_argument("--clients", type=int, default=30_000)
-    clients.add_argument("--ttl", type=int, default=30, help="in seconds")
+    clients.add_argument("--ttl", type=int, default=120, help="in seconds; all clients connect within a third of it")
     real = modes.add_parser("real")
     real.add_argument("--agents", type=int, default=100, choices=range(1, 991), metavar="N")
     real.add_argument("--instances", type=int, default=170_000, help="further instances in Tenure's catalog")

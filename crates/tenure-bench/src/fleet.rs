@@ -16,7 +16,7 @@ use serde_json::json;
 use tenure_client::{Client, Get, Options, Put, Txn, clients::ListClientsRequest};
 use tenure_daemon::{Agent, Settings};
 use tokio::{
-    runtime::{Handle, Runtime},
+    runtime::{Builder, Handle, Runtime},
     task::JoinSet,
     time::sleep,
 };
@@ -32,6 +32,8 @@ const CONCURRENT_AGENTS: usize = 32;
 
 /// So many agents read their services at the same time. More would only delay the renewals of the others.
 const READING_AGENTS: usize = 6;
+
+const NICENESS: i32 = 10;
 
 /// The default of `--max-txn-ops`.
 const PUTS_PER_TXN: usize = 128;
@@ -59,8 +61,27 @@ impl SharedDeliveries {
     }
 }
 
-/// The threads of the agents, one for each core. Unlike a plain runtime, it can be dropped in a task.
+/// Threads for the agents. Unlike a plain runtime, it can be dropped in a task.
+///
+/// Real agents have their own machines. So here, the work of one agent must delay neither the members nor the renewals of another. The
+/// renewals get their own thread, and all other work gets a low priority.
 struct Threads(Option<Runtime>);
+
+impl Threads {
+    fn for_renewals() -> Result<Threads> {
+        Ok(Threads(Some(Builder::new_multi_thread().worker_threads(1).enable_all().build()?)))
+    }
+
+    fn for_other_work() -> Result<Threads> {
+        // On Linux, this affects only the calling thread.
+        let lower_priority = || _ = rustix::process::setpriority_process(None, NICENESS);
+        Ok(Threads(Some(Builder::new_multi_thread().on_thread_start(lower_priority).enable_all().build()?)))
+    }
+
+    fn handle(&self) -> Handle {
+        self.0.as_ref().expect("it is taken only at the end").handle().clone()
+    }
+}
 
 impl Drop for Threads {
     fn drop(&mut self) {
@@ -74,6 +95,7 @@ struct Layout<'a> {
     prefix: String,
     /// Where the agents run.
     runtime: Handle,
+    renewal_runtime: Handle,
 }
 
 impl Layout<'_> {
@@ -118,9 +140,13 @@ pub async fn run(bench: &args::Fleet, targets: &[Rc<Target>], progress: &Progres
 }
 
 async fn measure(bench: &args::Fleet, target: &Target, progress: &Progress) -> Result<Figures> {
-    let runtime = Runtime::new()?;
-    let layout = Layout { bench, prefix: target.name_prefix(), runtime: runtime.handle().clone() };
-    let _threads = Threads(Some(runtime));
+    let threads = (Threads::for_other_work()?, Threads::for_renewals()?);
+    let layout = Layout {
+        bench,
+        prefix: target.name_prefix(),
+        runtime: threads.0.handle(),
+        renewal_runtime: threads.1.handle(),
+    };
     let client = target.cluster_client(0)?;
     progress.say(format!("writing {} instances", layout.plain_count()));
     for instances in Vec::from_iter(0..layout.plain_count()).chunks(PUTS_PER_TXN) {
@@ -204,6 +230,7 @@ async fn start(layout: &Layout<'_>, number: u32, client: &Client, folder: &Path)
     settings.address = Some("10.0.0.1".to_owned());
     settings.service_files = vec![file];
     settings.saves_copy = false;
+    settings.renewal_runtime = Some(layout.renewal_runtime.clone());
     // The leases must not outlast the run for days.
     settings.grace = WAIT_MAX;
     let client = client.with_request_timeout(Options::default().request_timeout);

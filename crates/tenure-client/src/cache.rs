@@ -4,6 +4,7 @@
 //! been current. The heartbeats of its watch tell it such times. Without them, it reads the cluster's revision, and waits until its watch
 //! has reached it. A *strict* cache is never stale: it answers from the copy only while it holds a lease (see `strict.rs`).
 
+mod age;
 mod fill;
 mod follow;
 mod mirror;
@@ -37,6 +38,7 @@ use crate::{
     watch::shared_stream::SharedStream,
 };
 
+pub use age::CacheAge;
 pub use follow::{CacheFollower, CacheUpdate};
 pub use partial::PartialCache;
 pub use tenure_proto::leases::CachePrefix;

@@ -105,6 +105,8 @@ pub struct Client {
     pub(crate) lease_secret: Option<Arc<str>>,
     /// See [`Client::for_releases`].
     is_for_releases: bool,
+    /// See [`Client::in_background`].
+    is_in_background: bool,
     /// See [`Client::without_multiplexing`].
     multiplexes: bool,
     /// Shared by the clients with the same endpoints and login.
@@ -125,6 +127,8 @@ struct Shared {
     /// Limits the number of hedged calls; see `hedge.rs`.
     hedged: Semaphore,
     timeout_backoff: TimeoutBackoff,
+    /// See [`Client::for_renewals`].
+    is_for_renewals: bool,
     /// The last one on any stream.
     heartbeat: watch::Sender<Option<Heartbeat>>,
 }
@@ -191,6 +195,16 @@ impl Client {
         let Shared { endpoints, options, tls, .. } = &*self.shared;
         let client = Client::to(endpoints.clone(), Options { request_timeout, ..*options }, tls.clone());
         self.with_connections_of(client.expect("a client has endpoints"))
+    }
+
+    /// A client with its own connection, so that renewals never wait behind a large response. It knows the heartbeats of this one.
+    #[doc(hidden)]
+    pub fn for_renewals(&self) -> Client {
+        let mut client = self.with_request_timeout(self.shared.options.request_timeout);
+        let shared = Arc::get_mut(&mut client.shared).expect("it is new");
+        shared.heartbeat = self.shared.heartbeat.clone();
+        shared.is_for_renewals = true;
+        client
     }
 
     /// The same client with a login. It logs in before its next request, and again when the login is no longer valid. If the cluster does not
@@ -286,6 +300,7 @@ impl Client {
             write_id_support,
             hedged: Semaphore::new(hedge::HEDGED_COUNT_MAX),
             timeout_backoff: TimeoutBackoff::default(),
+            is_for_renewals: false,
             heartbeat: watch::Sender::new(None),
         };
         Ok(Client {
@@ -293,6 +308,7 @@ impl Client {
             account: None,
             lease_secret: None,
             is_for_releases: false,
+            is_in_background: false,
             multiplexes: environment::allows_multiplexing(),
             pending_children: Arc::default(),
         })
@@ -401,7 +417,7 @@ impl Client {
             let ended = if to_try.is_empty() {
                 first.await
             } else {
-                match time::timeout(HEDGE_DELAY * shared.timeout_backoff.connect_factor(), first).await {
+                match time::timeout(HEDGE_DELAY * self.connect_factor(), first).await {
                     Ok(ended) => ended,
                     Err(_) => continue,
                 }
@@ -417,6 +433,7 @@ impl Client {
                 }
             }
         }
+        self.note_outage();
         tried.sort_unstable_by_key(|(step, ..)| *step);
         Err(ClientError::Connect { tried: tried.into_iter().map(|(_, name, why)| (name, why)).collect() })
     }
@@ -428,7 +445,8 @@ impl Client {
             &endpoints[index],
             index,
             endpoints.len() > 1,
-            &self.shared.timeout_backoff,
+            self.is_in_large_fleet() && self.recent_heartbeat().is_some_and(|last| last.is_direct),
+            || self.note_connection(),
         ));
         // tonic's own connect timeout does not cover unix sockets.
         self.within_dial_timeout(link).await
@@ -438,7 +456,7 @@ impl Client {
         &self,
         link: impl Future<Output = Result<Link, Explanation>>,
     ) -> Result<Link, Explanation> {
-        let within = self.shared.options.dial_timeout * self.shared.timeout_backoff.factor();
+        let within = self.shared.options.dial_timeout * self.backoff_factor();
         time::timeout(within, link)
             .await
             .unwrap_or_else(|_| Err(format!("no answer within {within:?}").into()))

@@ -73,6 +73,8 @@ mod tls;
 pub mod used_tokens;
 pub mod watch;
 
+#[doc(hidden)]
+pub use cache::CacheAge;
 pub use cache::{Answer, Cache, CacheFollower, CacheOptions, CachePrefix, CacheUpdate, PartialCache};
 #[doc(hidden)]
 pub use channel::heartbeat::Heartbeat;

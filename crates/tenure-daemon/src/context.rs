@@ -55,6 +55,9 @@ const STATUS_TIME_MAX: Duration = Duration::from_secs(1);
 /// In an outage, the report of problems waits this long for each request.
 const PROBLEMS_TIME_MAX: Duration = Duration::from_secs(3);
 
+const OUTAGE_CHECK_PAUSE_MIN: Duration = Duration::from_millis(250);
+const OUTAGE_CHECK_PAUSE_MAX: Duration = Duration::from_secs(3);
+
 /// For how long members count the requests of their clients.
 const CLIENTS_WINDOW: Duration = Duration::from_secs(1);
 
@@ -103,14 +106,14 @@ impl Context {
         tokens: Tokens,
         certificate: Option<Arc<Certificate>>,
     ) -> Result<Context, StartError> {
-        // It has its own connection, so renewals never wait behind a large response.
-        let renewals = client.with_request_timeout(client.options().request_timeout);
+        let renewals = client.for_renewals();
         for client in [&client, &renewals] {
             client.start_at_home();
             client.back_off_timeouts();
         }
-        let services = Services::with_group(client.clone(), renewals.lease_group())
-            .supervise_checks(settings.supervisor.clone());
+        let group = renewals.lease_group().on_runtime(settings.renewal_runtime.clone());
+        let services =
+            Services::with_group(client.clone(), group).supervise_checks(settings.supervisor.clone());
         let local = Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?);
         let catalog = Arc::new(Catalog::new(services.clone(), Arc::clone(&local), settings.whole_copy_max));
         let status_client = client.with_request_timeout(STATUS_TIME_MAX);
@@ -134,7 +137,7 @@ impl Context {
             services,
             sets: Sets::new(client.clone()),
             changes: Changes::new(client.clone()),
-            leader_poll: Arc::new(LeaderPoll::new(client.clone())),
+            leader_poll: Arc::new(LeaderPoll::new(client.in_background())),
             metrics: Metrics::new(&settings),
             connections: Arc::new(Semaphore::new(settings.connection_count_max)),
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
@@ -169,6 +172,12 @@ impl Context {
     pub(super) fn is_cut_off(&self) -> bool {
         self.leader_poll.failure().is_some_and(|problem| problem.is_unavailable())
             || self.catalog.is_outdated()
+    }
+
+    /// Returns when [`Context::is_cut_off`] may have become true, and at the latest after a few seconds.
+    pub(super) async fn until_outage_is_possible(&self) {
+        let pause = self.catalog.time_until_outdated().clamp(OUTAGE_CHECK_PAUSE_MIN, OUTAGE_CHECK_PAUSE_MAX);
+        let _ = timeout(pause, self.leader_poll.until_change()).await;
     }
 
     pub(super) async fn correct_address(self: Arc<Self>) {

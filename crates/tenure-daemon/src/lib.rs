@@ -235,6 +235,7 @@ impl Agent {
         self.tasks.shutdown().await;
         self.context.local.detach().await;
         self.saved_copy.close().await;
+        self.context.catalog.close();
         self.context.sessions.close().await;
     }
 }

@@ -22,7 +22,9 @@ use tenure_agent::services::{
     KeyChanges, Services,
     node::{NODES, NODES_AND_RECORDS, NodeRecord},
 };
-use tenure_client::{Cache, CacheFollower, Client, LeaseGroup, LeaseId, RetryPause, SharedStream};
+use tenure_client::{
+    Cache, CacheFollower, Client, GroupLease, LeaseGroup, LeaseId, RetryPause, SharedStream,
+};
 use tokio::{
     sync::{Notify, watch},
     time::timeout,
@@ -297,11 +299,13 @@ impl Nodes {
     async fn keep_taking_part(&self) -> Node {
         let mut is_needed = self.is_needed.subscribe();
         let mut pause = JOIN_PAUSE;
+        let mut lapsed = None;
         loop {
-            let problem = match self.take_part().await {
+            let problem = match self.take_part(&mut lapsed).await {
                 Ok(holder) => return holder,
                 Err(problem) => problem,
             };
+            lapsed.take_if(|_| !problem.is_unavailable());
             // A full store or a missing permission must not keep the instances from being renewed.
             if self.is_node && !problem.is_unavailable() && self.local.admission.grant() {
                 tracing::warn!(
@@ -325,13 +329,17 @@ impl Nodes {
                 pause.reset();
             }
             pause.wait().await;
+            if lapsed.is_some() {
+                self.client.wait_for_stagger().await;
+            }
             if is_forbidden {
                 let _ = timeout(RETRY_PAUSE_FORBIDDEN, is_needed.changed()).await;
             }
         }
     }
 
-    async fn take_part(&self) -> Result<Node> {
+    /// See [`Nodes::join_and_stay`] for `lapsed`.
+    async fn take_part(&self, lapsed: &mut Option<GroupLease>) -> Result<Node> {
         self.catalog.until_counted().await?;
         let copy = self.read(self.catalog.is_partial()).await?;
         let has_records = !*self.lacks_records.borrow();
@@ -341,7 +349,7 @@ impl Nodes {
         self.loss.send_replace(None);
         tokio::select! {
             Err(problem) = self.keep_following(copy) => Err(problem),
-            holder = self.join_and_stay(has_records), if self.is_node => holder,
+            holder = self.join_and_stay(has_records, lapsed), if self.is_node => holder,
         }
     }
 

@@ -94,6 +94,9 @@ pub struct Settings {
     pub user: Option<String>,
     /// Saves services and configuration sets, with their secrets, for a restart without the cluster. The default is true.
     pub saves_copy: bool,
+    /// For `tenure bench fleet`, whose agents share their other threads.
+    #[doc(hidden)]
+    pub renewal_runtime: Option<tokio::runtime::Handle>,
 }
 
 /// An address for HTTP.
@@ -163,6 +166,7 @@ impl Settings {
             max_stale: None,
             user: None,
             saves_copy: true,
+            renewal_runtime: None,
         }
     }
 

@@ -12,6 +12,7 @@ use tenure_state::key::KeyRange;
 use tenure_state::record::Record;
 
 use crate::ids::{Fetcher, StreamId, Ticket};
+pub use crate::key_prefixes::KeyPrefixes;
 use crate::membership::Membership;
 use crate::message;
 pub use crate::name_part::NamePart;
@@ -329,30 +330,6 @@ pub struct LeaseCursor {
     pub change: Option<u64>,
     /// The number of the last ended lease that was seen. 0: all until now.
     pub ended: u64,
-}
-
-/// A set of prefixes. Cheap to clone.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyPrefixes(Arc<[Bytes]>);
-
-impl KeyPrefixes {
-    pub fn new(mut prefixes: Vec<Bytes>) -> KeyPrefixes {
-        prefixes.sort_unstable();
-        prefixes.dedup_by(|longer, shorter| longer.starts_with(shorter));
-        KeyPrefixes(prefixes.into())
-    }
-
-    /// In their order.
-    pub fn as_slice(&self) -> &[Bytes] {
-        &self.0
-    }
-
-    /// Whether the key has one of them.
-    pub fn cover(&self, key: &[u8]) -> bool {
-        // None is a prefix of another, so only the last one before the key can match.
-        let before = &self.0[..self.0.partition_point(|prefix| **prefix <= *key)];
-        before.last().is_some_and(|prefix| key.starts_with(prefix))
-    }
 }
 
 /// See [`LeaseQuery::is_brief`].

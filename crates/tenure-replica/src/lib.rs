@@ -35,6 +35,7 @@ pub mod entry;
 pub mod formats;
 pub mod ids;
 pub mod input;
+mod key_prefixes;
 mod leases;
 mod listed;
 mod member_names;

@@ -10,6 +10,7 @@ use tenure_state::applied::{EndCause, EndedLease};
 use tenure_state::ids::{HistoryId, LeaseId, Nanos, Revision};
 use tenure_state::timeline::{EventKind, Gap, TimelineEvent};
 
+use crate::key_prefixes::KeyPrefixes;
 use crate::name_part::NamePart;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +129,7 @@ pub struct Filter {
     pub lease: LeaseId,
     pub key: Bytes,
     pub key_prefix: Bytes,
+    pub key_prefixes: Option<KeyPrefixes>,
     /// Keys with these prefixes count as keys that the user may not read.
     pub hidden_prefixes: Vec<Bytes>,
 }
@@ -142,6 +144,7 @@ impl Filter {
             lease: LeaseId::NONE,
             key: Bytes::new(),
             key_prefix: Bytes::new(),
+            key_prefixes: None,
             hidden_prefixes: Vec::new(),
         }
     }

@@ -41,7 +41,7 @@ struct Expected {
 
 impl KeyPoll {
     pub(super) fn new(client: Client, stream: SharedStream) -> KeyPoll {
-        KeyPoll { client, stream, expected: Arc::default() }
+        KeyPoll { client: client.in_background(), stream, expected: Arc::default() }
     }
 
     /// Waits until the cluster does not confirm that the key has this revision, which is 0 for a missing key. It may return without a change.
@@ -73,9 +73,15 @@ impl KeyPoll {
                 let all_match = batch.iter().fold(Txn::new(), |txn, expected| {
                     txn.when(Compare::mod_revision(expected.key.to_string()).equal(expected.mod_revision))
                 });
-                if self.client.txn(all_match).await.is_ok_and(|response| response.succeeded) {
-                    self.lock().get_or_insert_default().extend(batch);
+                match self.client.txn(all_match).await {
+                    Ok(response) if response.succeeded => {}
+                    // The member is probably busy. Each registration would answer that with its own requests.
+                    Err(error) if error.is_transient() && self.client.recent_heartbeat().is_some() => {
+                        changed.notify_one()
+                    }
+                    _ => continue,
                 }
+                self.lock().get_or_insert_default().extend(batch);
             }
         }
     }

@@ -175,12 +175,16 @@ pub(super) async fn attached(instances: Cache, prefix: String) -> Result<BTreeSe
     Ok(instances.list(&prefix).await?.value.iter().map(|key| key.lease).collect())
 }
 
-/// Removes leases that have ended, once they are not [`attached`] to any key in the copy of the instances.
-pub(super) async fn keep_forgetting<F>(attached: impl Fn() -> F, late: watch::Sender<Late>)
-where
+/// Removes leases that have ended, once they are not [`attached`] to any key in the copy of the instances. `news` changes with each
+/// [`Update`].
+pub(super) async fn keep_forgetting<F>(
+    attached: impl Fn() -> F,
+    late: watch::Sender<Late>,
+    mut news: watch::Receiver<()>,
+) where
     F: Future<Output = Result<BTreeSet<i64>, ClientError>>,
 {
-    loop {
+    while !late.borrow().ended.is_empty() || news.changed().await.is_ok() {
         sleep(FORGET_EVERY).await;
         if !late.borrow().ended.is_empty()
             && let Ok(with_keys) = attached().await
@@ -283,13 +287,18 @@ mod tests {
         let late = watch::Sender::new(Late::default());
         let reads = timeline.clone();
         let attached = move || std::future::ready(Ok(if reads.mark() == 0 { [1].into() } else { [].into() }));
-        tokio::spawn(keep_forgetting(attached, late.clone()));
-        late.send_modify(|late| late.replace(&[lease(1, State::Late)]));
+        let news = watch::Sender::new(());
+        tokio::spawn(keep_forgetting(attached, late.clone(), news.subscribe()));
+        let replace = |live: &[Lease]| {
+            news.send_replace(());
+            late.send_modify(|late| late.replace(live));
+        };
+        replace(&[lease(1, State::Late)]);
         timeline.advance_to(15_000).await;
-        late.send_modify(|late| late.replace(&[]));
-        timeline.advance_to(25_000).await;
+        replace(&[]);
+        timeline.advance_to(30_000).await;
         assert!(late.borrow().contains(1));
         timeline.advance_to(100_000).await;
-        assert_eq!((late.borrow().contains(1), timeline.marks_ms()), (false, vec![20_000, 30_000]));
+        assert_eq!((late.borrow().contains(1), timeline.marks_ms()), (false, vec![25_000, 35_000]));
     }
 }

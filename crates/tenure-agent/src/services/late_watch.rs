@@ -62,7 +62,11 @@ pub(super) struct Subscription {
 
 impl LateWatch {
     pub(super) fn new(client: Client) -> LateWatch {
-        LateWatch { client, subscribers: watch::Sender::default(), next_number: Arc::default() }
+        LateWatch {
+            client: client.in_background(),
+            subscribers: watch::Sender::default(),
+            next_number: Arc::default(),
+        }
     }
 
     pub(super) fn subscribe(&self, prefix: String) -> Subscription {

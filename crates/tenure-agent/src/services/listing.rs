@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, mem, time::Duration};
 
 use futures_util::StreamExt;
 use tenure_client::{
-    Answer, Cache, CacheFollower, CacheUpdate, Client, ClientError, Get, KeyRange, mvccpb::KeyValue,
+    Answer, Cache, CacheAge, CacheFollower, CacheUpdate, Client, ClientError, Get, KeyRange, mvccpb::KeyValue,
 };
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
@@ -106,9 +106,10 @@ impl Follower {
         let news = watch::Sender::new(());
         let lease_news = news.subscribe();
         let updates =
-            late::updates(Client::clone(client), late_watch.subscribe(prefix.clone()), late.subscribe());
+            late::updates(client.in_background(), late_watch.subscribe(prefix.clone()), late.subscribe());
         task.spawn(late::follow(updates.inspect(move |_| news.send_replace(())), late.clone()));
-        task.spawn(late::keep_forgetting(move || late::attached(copy.clone(), prefix.clone()), late.clone()));
+        let attached = move || late::attached(copy.clone(), prefix.clone());
+        task.spawn(late::keep_forgetting(attached, late.clone(), lease_news.clone()));
         let (sender, protected) = watch::channel(Protected::default());
         let mut recovery_task = JoinSet::new();
         recovery_task.spawn(recover(
@@ -132,7 +133,7 @@ impl Follower {
             recovery_task,
             _task: task,
         };
-        follower.seen = follower.revisions().await;
+        follower.seen = follower.revisions();
         Ok(follower)
     }
 
@@ -171,7 +172,7 @@ impl Follower {
 
     /// Waits until the list has changed since the last call. If the future is dropped, no change is lost.
     pub async fn changed(&mut self) {
-        let (instances, maintenance) = self.revisions().await;
+        let (instances, maintenance) = self.revisions();
         // A lower revision means that the cluster's data was replaced, which is a change.
         if instances >= self.seen.0 && maintenance >= self.seen.1 {
             tokio::select! {
@@ -181,7 +182,7 @@ impl Follower {
                 Ok(()) = self.protected.changed() => {}
             }
         }
-        self.seen = self.revisions().await;
+        self.seen = self.revisions();
     }
 
     /// Returns the whole list at the first call. Later calls wait until instances have changed, and return only those. So their cost does not
@@ -196,7 +197,7 @@ impl Follower {
         }
         loop {
             // They are read first, so that the updates have all changes up to them.
-            let revisions = self.revisions().await;
+            let revisions = self.revisions();
             let tracker = self.tracker.get_or_insert_with(|| Tracker {
                 instances: self.instances.follow(),
                 maintenance: self.maintenance.follow(),
@@ -247,8 +248,14 @@ impl Follower {
 
     /// The age that [`Follower::instances`] would report, without building the list.
     pub async fn age(&self) -> Duration {
-        let [instances, maintenance] = self.empty_answers().await;
-        instances.age.max(maintenance.age)
+        let [instances, maintenance] = self.ages();
+        instances.get().max(maintenance.get())
+    }
+
+    /// The greater one is [`Follower::age`].
+    #[doc(hidden)]
+    pub fn ages(&self) -> [CacheAge; 2] {
+        [self.instances.age(), self.maintenance.age()]
     }
 
     /// Why the keys could not be read or confirmed lately.
@@ -257,13 +264,8 @@ impl Follower {
         self.instances.failure().into_iter().chain(self.maintenance.failure())
     }
 
-    async fn revisions(&self) -> (i64, i64) {
-        let [instances, maintenance] = self.empty_answers().await;
-        (instances.revision, maintenance.revision)
-    }
-
-    async fn empty_answers(&self) -> [Answer<Vec<KeyValue>>; 2] {
-        empty_answers(&self.prefixes, &self.instances, &self.maintenance).await
+    fn revisions(&self) -> (i64, i64) {
+        (self.instances.revision(), self.maintenance.revision())
     }
 }
 
@@ -291,8 +293,7 @@ async fn recover(
 ) {
     let mut recovery = Recovery::default();
     loop {
-        let [keys, reasons] = empty_answers(&prefixes, &instances, &maintenance).await;
-        let age = keys.age.max(reasons.age);
+        let age = instances.age().get().max(maintenance.age().get());
         recovery.look_for_outage(age);
         if !recovery.keeps_instances() {
             protected.send_if_modified(|protected| recovery.end(protected));
@@ -312,16 +313,6 @@ async fn recover(
             () = sleep(CHECK_EVERY) => {}
         }
     }
-}
-
-async fn empty_answers(
-    prefixes: &Prefixes,
-    instances: &Cache,
-    maintenance: &Cache,
-) -> [Answer<Vec<KeyValue>>; 2] {
-    // No key has this name.
-    let instances = read(instances, &format!("{}/", prefixes.instances)).await;
-    [instances, read(maintenance, &format!("{}/", prefixes.maintenance)).await]
 }
 
 async fn read(cache: &Cache, prefix: &str) -> Answer<Vec<KeyValue>> {

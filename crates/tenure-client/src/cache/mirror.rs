@@ -371,7 +371,7 @@ impl Mirror {
             time::sleep(pause).await;
             // Even if they are late: requests would only add to the load of the member.
             let until = self.copy.borrow().expects_heartbeats_until;
-            if pause >= heartbeat::SILENCE_MAX && Moment::now() < until {
+            if pause >= heartbeat::SILENCE_MAX && (Moment::now() < until || self.client.is_in_large_fleet()) {
                 if Moment::now().until(until) > FIRST_HEARTBEAT_WAIT_MAX {
                     self.may_lack_heartbeats.notified().await;
                 }

@@ -146,13 +146,13 @@ impl Client {
         let (sender, has_failed) = watch::channel(false);
         let has_failed = Arc::new(has_failed);
         *shared = Arc::downgrade(&has_failed);
-        if let Some(silence) = self.silence() {
+        if self.silence().is_some() {
             let client = self.clone();
             let link = link.clone();
             tokio::spawn(async move {
                 tokio::select! {
                     () = sender.closed() => (),
-                    () = client.probe_until_failure(&link, silence) => {
+                    () = client.probe_until_failure(&link) => {
                         sender.send_replace(true);
                     }
                 }
@@ -161,9 +161,14 @@ impl Client {
         Probe(has_failed)
     }
 
-    async fn probe_until_failure(&self, link: &Link, silence: Duration) {
+    async fn probe_until_failure(&self, link: &Link) {
         loop {
             link.until_silent().await;
+            // After a failover, the watch of leases can be alone on its connection. It notices silence by itself, a little later.
+            if self.is_in_large_fleet() && self.heartbeat().is_some() {
+                continue;
+            }
+            let silence = self.silence().expect("there are other endpoints");
             let has_refused = Arc::new(AtomicBool::new(false));
             let probed = (link.channel.clone(), Arc::clone(&has_refused));
             let ask = move |mut other: Link| {

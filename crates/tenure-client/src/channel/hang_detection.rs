@@ -22,7 +22,7 @@ impl Client {
     pub(super) fn silence(&self) -> Option<Duration> {
         let count = u32::try_from(self.shared.endpoints.len()).unwrap_or(u32::MAX);
         let part = self.shared.options.request_timeout / count.saturating_mul(2);
-        (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX) * self.shared.timeout_backoff.factor())
+        (count > 1).then(|| part.clamp(SILENCE_MIN, SILENCE_MAX) * self.backoff_factor())
     }
 
     /// Waits for an answer as long as the member does not hang. `None` means that it hangs and another one should be tried.
@@ -52,7 +52,7 @@ impl Client {
         activity: &Activity,
         answer: impl Future<Output = T>,
     ) -> Option<T> {
-        let Some(silence) = self.silence() else { return Some(answer.await) };
+        let Some(mut silence) = self.silence() else { return Some(answer.await) };
         let unanswered = Unanswered::new(self, Some(link));
         let mut answer = pin!(answer);
         let mut behind = None;
@@ -69,6 +69,9 @@ impl Client {
                 hangs = hangs => if hangs {
                     break None;
                 }
+            }
+            if self.is_in_large_fleet() {
+                silence *= 2;
             }
         };
         unanswered.settle();

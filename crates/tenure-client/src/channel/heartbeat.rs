@@ -21,13 +21,15 @@ const RECENT_MAX: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone, Copy)]
 pub struct Heartbeat {
     /// It changes with the leader.
-    raft_term: u64,
+    pub raft_term: u64,
     /// The oldest revision that is left.
     pub compact_revision: i64,
     /// The timeline may lack the events `late` and `recovered` up to this date.
     pub lateness_lost_until_unix_ms: u64,
     /// How many streams the member has.
     pub(super) stream_count: u32,
+    /// No gRPC proxy was in between.
+    pub(super) is_direct: bool,
     received_at: Instant,
 }
 
@@ -44,12 +46,36 @@ impl Client {
         self.shared.heartbeat.borrow().filter(|last| last.received_at.elapsed() < RECENT_MAX)
     }
 
-    /// Returns once a heartbeat is overdue, or has another term.
+    /// Returns once a heartbeat is overdue. In a large fleet, it also waits until the stream should have resumed on another member.
     #[doc(hidden)]
-    pub async fn while_leader_stays(&self, raft_term: u64) {
+    pub async fn while_heartbeats_arrive(&self) {
+        loop {
+            self.until_no_heartbeat_for(SILENCE_MAX + self.stagger_time()).await;
+            if self.is_in_large_fleet() {
+                time::sleep(self.fleet_pause()).await;
+            }
+            if self.heartbeat().is_none() {
+                return;
+            }
+        }
+    }
+
+    /// Returns once there is no [`Client::recent_heartbeat`].
+    #[doc(hidden)]
+    pub async fn while_heartbeats_are_recent(&self) {
+        self.until_no_heartbeat_for(RECENT_MAX).await;
+    }
+
+    pub(super) async fn until_heartbeat(&self) {
         let mut heartbeats = self.shared.heartbeat.subscribe();
-        while let Some(last) = self.heartbeat().filter(|last| last.raft_term == raft_term) {
-            let _ = time::timeout_at(last.received_at + SILENCE_MAX, heartbeats.changed()).await;
+        if self.heartbeat().is_none() {
+            let _ = heartbeats.changed().await;
+        }
+    }
+
+    async fn until_no_heartbeat_for(&self, silence: Duration) {
+        while let Some(last) = self.recent_heartbeat().filter(|last| last.received_at.elapsed() < silence) {
+            time::sleep_until(last.received_at + silence).await;
         }
     }
 
@@ -60,8 +86,14 @@ impl Client {
         self.shared.timeout_backoff.note_answer();
         let received_at = Instant::now();
         *link.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(received_at);
-        let heartbeat =
-            Heartbeat { raft_term, compact_revision, lateness_lost_until_unix_ms, stream_count, received_at };
+        let heartbeat = Heartbeat {
+            raft_term,
+            compact_revision,
+            lateness_lost_until_unix_ms,
+            stream_count,
+            is_direct,
+            received_at,
+        };
         self.shared.heartbeat.send_replace(Some(heartbeat));
     }
 }

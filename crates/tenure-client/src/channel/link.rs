@@ -20,7 +20,6 @@ use super::{
     call_channel::{CallChannel, Multiplexer},
     connection_pool::ConnectionPool,
     endpoint::Endpoint,
-    timeout_backoff::TimeoutBackoff,
 };
 use crate::error::{ClientError, Explanation, Failure, Outcome, Reason, reason::is_timeout};
 
@@ -73,14 +72,18 @@ impl Connection {
 }
 
 impl Link {
+    /// With `is_direct`, the connection is assumed to have no proxy until a heartbeat tells. A large fleet must not send copies of its
+    /// calls while it reconnects.
     pub(super) async fn connect(
         endpoint: &Endpoint,
         index: usize,
         is_one_of_several: bool,
-        timeout_backoff: &TimeoutBackoff,
+        is_direct: bool,
+        note_connection: impl FnOnce(),
     ) -> Result<Link, Explanation> {
         let link = Link::new(endpoint.connect().await?, endpoint, index);
-        timeout_backoff.note_connection();
+        link.connection.is_direct.store(is_direct, Ordering::Relaxed);
+        note_connection();
         // With TLS 1.3, a server refuses the client's certificate only after the handshake.
         if is_one_of_several || endpoint.uses_tls() {
             match link.ping().await {
@@ -144,13 +147,16 @@ impl Link {
         })
     }
 
-    /// If the response is late, it sends a pair of copies; see `hedge`.
+    /// If the response is late and there may be a proxy, it sends a pair of copies; see `hedge`.
     async fn status(&self) -> Result<Response<StatusResponse>, Status> {
         let ask = || {
             let mut maintenance = MaintenanceClient::new(self.channel.clone());
             Box::pin(async move { maintenance.status(StatusRequest {}).await })
         };
         let mut first = ask();
+        if self.is_direct() {
+            return first.await;
+        }
         if let Ok(answer) = time::timeout(STATUS_HEDGE_DELAY, &mut first).await {
             return answer;
         }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     clock::Moment,
-    error::{ClientError, Outcome},
+    error::{ClientError, Outcome, Reason},
     retry_pause::RetryPause,
 };
 
@@ -34,6 +34,7 @@ const LATE_HEDGE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
 /// The first pause after an error, while copies are open.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
+const LATE_RETRY_PAUSE_MIN: Duration = Duration::from_millis(500);
 
 /// If nobody has answered this long after the hedge delay, the endpoints may be proxies that have sent all attempts to a failed member.
 const PAIR_DELAY: Duration = Duration::from_secs(1);
@@ -142,8 +143,7 @@ impl<R: Renewal> RenewalStream<R> {
         } else {
             hedge_delay(timeout.min(self.needed_within), server_delay)
         };
-        let factor =
-            if self.hedges_late && !is_single { self.client.shared.timeout_backoff.factor() } else { 1 };
+        let factor = if self.hedges_late && !is_single { self.client.backoff_factor() } else { 1 };
         let (hedge_delay, timeout) = (hedge_delay * factor, timeout * factor);
         // With a single endpoint, the pairs take the place of the copies for the other members.
         let pair_delay = if is_single { hedge_delay.max(PAIR_DELAY_MIN) } else { hedge_delay + PAIR_DELAY };
@@ -166,15 +166,20 @@ impl<R: Renewal> RenewalStream<R> {
         let mut last_error = None;
         // An error must not cancel the copies. On slow disks, new ones would need several more fsyncs.
         let own = async {
-            let mut pause = RetryPause::new(hedge_delay.min(RETRY_PAUSE_MIN), hedge_delay);
+            let first_pause = if self.hedges_late { LATE_RETRY_PAUSE_MIN } else { RETRY_PAUSE_MIN };
+            let mut pause = RetryPause::new(hedge_delay.min(first_pause), hedge_delay);
             loop {
-                match ask_first(&self.client, open.take(), &mut asked, renewal.clone()).await {
-                    Err(error) if error.is_transient() && began.until(Moment::now()) >= hedge_delay => {
-                        last_error = Some(error)
-                    }
+                let error = match ask_first(&self.client, open.take(), &mut asked, renewal.clone()).await {
+                    Err(error) if error.is_transient() => error,
                     answered => return answered,
+                };
+                // During an election, no member has a leader. If this one is cut off, the copies find another.
+                let stays = self.hedges_late && !is_single && error.reason() == Some(Reason::NoLeader);
+                if !stays && began.until(Moment::now()) < hedge_delay {
+                    return Err(error);
                 }
-                if let Some(link) = asked.take() {
+                last_error = Some(error);
+                if let Some(link) = asked.take().filter(|_| !stays) {
                     self.client.give_up(&link);
                 }
                 renewal = renewal.without_delay();
@@ -194,11 +199,14 @@ impl<R: Renewal> RenewalStream<R> {
         self.is_settled = answered.is_ok() && !may_be_copied;
         self.has_failed = answered.is_err();
         self.has_failed_late = self.has_failed && (self.has_failed_late || may_be_copied);
+        if answered.is_err() && may_be_copied {
+            self.client.note_outage();
+        }
         if let (Err(_), Some(link)) = (&answered, &asked) {
             self.client.give_up(link);
         }
         let Answered { open, sent_at, answer } = answered?;
-        self.client.shared.timeout_backoff.note_answer();
+        self.client.note_answer();
         self.open = Some(open);
         Ok((sent_at, answer))
     }
@@ -255,7 +263,7 @@ where
     let _permit = client.shared.hedged.acquire().await;
     let mut copies = JoinSet::new();
     loop {
-        if let Some(link) = client.current() {
+        if let Some(link) = client.current().filter(|link| !link.is_direct()) {
             copies.spawn(ask(link.clone()));
             copies.spawn(ask(link));
         }

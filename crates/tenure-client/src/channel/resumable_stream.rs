@@ -148,7 +148,7 @@ impl<P: Position> ResumableStream<P> {
             last_error: None,
             outage: watch::Sender::new(None),
         };
-        let after = client.options().request_timeout;
+        let after = client.request_timeout();
         let begun = async {
             while !resumable.began_once {
                 resumable.step().await?;

@@ -8,6 +8,7 @@ use tokio::{
     time::{self, Instant},
 };
 
+use super::Client;
 use crate::error::ClientError;
 
 /// For each stream of the failed member. Resuming the watches of an agent takes about this much CPU time, on both sides together.
@@ -37,10 +38,42 @@ struct Plan {
     restart_pause: Duration,
 }
 
+fn time_for(stream_count: u32) -> Duration {
+    TIME_PER_STREAM * stream_count.saturating_sub(STREAMS_FREE)
+}
+
+impl Client {
+    /// How long an agent may wait after a failure of its member, before it resumes its streams. It is zero for other clients.
+    pub(super) fn stagger_time(&self) -> Duration {
+        let heartbeat = self.recent_heartbeat().filter(|_| self.shared.timeout_backoff.is_on());
+        heartbeat.map_or(Duration::ZERO, |heartbeat| time_for(heartbeat.stream_count).min(FAILOVER_TIME_MAX))
+    }
+
+    /// Whether this is an agent, and one of so many that they stagger their reconnects.
+    pub(crate) fn is_in_large_fleet(&self) -> bool {
+        !self.stagger_time().is_zero()
+    }
+
+    /// A random part of [`Client::stagger_time`]. An agent adds it to its pauses during an outage, so that retries do not grow with the fleet.
+    #[doc(hidden)]
+    pub fn fleet_pause(&self) -> Duration {
+        self.stagger_time().mul_f64(rand::random())
+    }
+
+    /// In a large fleet, waits until a stream has resumed. An agent calls it before work that would end the pause of its streams.
+    #[doc(hidden)]
+    pub async fn wait_for_stagger(&self) {
+        let wait_max = (self.stagger_time() * RESTART_FACTOR).min(RESTART_TIME_MAX);
+        if !wait_max.is_zero() {
+            let _ = time::timeout(wait_max, self.until_heartbeat()).await;
+        }
+    }
+}
+
 impl Stagger {
     /// The member had this many streams.
     pub(super) fn note_broken_stream(&mut self, stream_count: u32) {
-        let needed = TIME_PER_STREAM * stream_count.saturating_sub(STREAMS_FREE);
+        let needed = time_for(stream_count);
         self.plan = (!needed.is_zero()).then(|| {
             let (broken_at, share) = (Instant::now(), rand::random());
             let failover_pause = needed.min(FAILOVER_TIME_MAX).mul_f64(share);

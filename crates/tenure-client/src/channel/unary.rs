@@ -105,7 +105,7 @@ impl Client {
     }
 
     fn timeout(&self, rules: Rules) -> Duration {
-        self.shared.options.request_timeout + Duration::from_millis(rules.wait_ms.into())
+        self.request_timeout() + Duration::from_millis(rules.wait_ms.into())
     }
 }
 
@@ -151,7 +151,7 @@ impl Call<'_> {
                     // Another member would get this call too, and the client a new connection.
                     let is_only_slow = matches!(failure, RoundError::Silent)
                         && (link.has_worked_since(asked_at)
-                            || client.silence().is_some() && client.shared.timeout_backoff.factor() > 1);
+                            || client.silence().is_some() && client.backoff_factor() > 1);
                     let used_whole_timeout = last.is_none() && Instant::now() >= self.until;
                     self.classify_failure(
                         &link,
@@ -231,7 +231,7 @@ impl Call<'_> {
             }
         };
         link.answered();
-        client.shared.timeout_backoff.note_answer();
+        client.note_answer();
         if self.id.is_some() {
             self.known(link).set(Support::of(&headers));
         }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::Semaphore, time};
+use tokio::{runtime::Handle, sync::Semaphore, time};
 
 use super::{CHILD_CHECK_INTERVAL, RENEWALS_PER_TTL, keep_alive::renew_after, loss::Loss};
 use crate::{
@@ -36,6 +36,7 @@ pub struct LeaseGroup {
     client: Client,
     batches: Arc<Mutex<BTreeMap<Arc<Batch>, Members>>>,
     stall_wait: Duration,
+    runtime: Option<Handle>,
 }
 
 /// What the leases of one message have in common.
@@ -66,7 +67,12 @@ pub struct GroupLease {
 impl Client {
     /// Renews leases of `tenure.v1` together. One group is enough for a process.
     pub fn lease_group(&self) -> LeaseGroup {
-        LeaseGroup { client: self.clone(), batches: Arc::default(), stall_wait: Duration::ZERO }
+        LeaseGroup {
+            client: self.clone(),
+            batches: Arc::default(),
+            stall_wait: Duration::ZERO,
+            runtime: None,
+        }
     }
 }
 
@@ -75,6 +81,12 @@ impl LeaseGroup {
     /// the group tests the conditions of [`GroupLease::renew_only_if`].
     pub fn wait_after_stall(self, stall_wait: Duration) -> LeaseGroup {
         LeaseGroup { stall_wait, ..self }
+    }
+
+    /// Runs the renewals on this runtime, instead of the current one.
+    #[doc(hidden)]
+    pub fn on_runtime(self, runtime: Option<Handle>) -> LeaseGroup {
+        LeaseGroup { runtime, ..self }
     }
 
     /// Renews a lease that was just granted. Holder-only leases share messages if they have the same secret; see
@@ -87,7 +99,10 @@ impl LeaseGroup {
         let entry = batches.entry(Arc::new(Batch { ttl, secret: granted.lease.secret.clone() }));
         let batch = Arc::clone(entry.key());
         let members = entry.or_insert_with(|| {
-            tokio::spawn(self.clone().renew(Arc::clone(&batch)));
+            self.runtime
+                .clone()
+                .unwrap_or_else(Handle::current)
+                .spawn(self.clone().renew(Arc::clone(&batch)));
             Members::new()
         });
         let member = Member { kept: Arc::clone(&kept), condition: None, deadline: granted.deadline };
@@ -125,7 +140,9 @@ impl LeaseGroup {
                 }
                 Err(error) => {
                     log!(debug, %error, leases = ids.len(), "renewal failed");
-                    retry_pause.take() * client.backoff_factor()
+                    let fleet_pause =
+                        (client.fleet_pause() / RENEWALS_PER_TTL).min(ttl / (2 * RENEWALS_PER_TTL));
+                    (retry_pause.take() * client.backoff_factor()).max(fleet_pause)
                 }
             };
         }

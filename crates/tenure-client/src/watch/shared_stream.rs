@@ -107,13 +107,13 @@ impl SharedStream {
     }
 
     pub(crate) fn checks(&self) -> &Checks {
-        self.0.checks.get_or_init(|| Checks::start(self.0.client.clone()))
+        self.0.checks.get_or_init(|| Checks::start(self.0.client.in_background()))
     }
 
     fn add(&self, watch: Watch, sink: Sink) -> Subscription {
         let commands = self.0.commands.get_or_init(|| {
             let (commands, queue) = mpsc::unbounded_channel();
-            tokio::spawn(run(self.0.client.clone(), queue));
+            tokio::spawn(run(self.0.client.in_background(), queue));
             commands
         });
         let subscription = Subscription {

@@ -75,8 +75,12 @@ async fn respond<T: Serialize>(
     let paging = Paging::of(&call.query)?;
     let catalog = Arc::clone(&call.agent.catalog);
     let age = catalog.ask(service).await?;
+    let first = page(&catalog.list(), &paging);
+    if first.rows.is_empty() {
+        catalog.require_copy(service)?;
+    }
     if !events::is_wanted(call) {
-        return Ok(with_age(page(&catalog.list(), &paging).respond(), age));
+        return Ok(with_age(first.respond(), age));
     }
     let mut subscription = catalog.subscribe(service.map_or(Scope::Everything, Scope::service));
     subscription.index.mark_changed();

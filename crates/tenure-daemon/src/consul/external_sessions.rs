@@ -1,11 +1,10 @@
 //! Consul's sessions on external nodes. Such a session ends when its node or one of its checks is removed, or a check is critical. The node
 //! has no agent, so the agent that makes this change ends the session. In case that fails, the first agent in the list of nodes watches all.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use tenure_agent::services::node::NodeRecord;
 use tenure_client::{Cache, Get, LeaseId, mvccpb::KeyValue};
-use tokio::time::timeout;
 
 use super::{session_invalidation, view};
 use crate::{
@@ -15,10 +14,6 @@ use crate::{
     copies::catalog::{List, Scope},
     problem::Result,
 };
-
-/// While many agents fail, one after the other is the first for a moment. So in a large cluster, it reads all services only after this time,
-/// unless a session needs them.
-const WHOLE_COPY_AFTER: Duration = Duration::from_secs(60);
 
 /// The lease and the checks of each session, by the name of its node in lower case.
 type Sessions<'a> = BTreeMap<&'a str, Vec<(LeaseId, Vec<String>)>>;
@@ -105,25 +100,31 @@ async fn until_any(copy: &Cache) -> Result<()> {
 
 async fn watch_as_first(agent: &Context) -> Result<Infallible> {
     let copy = agent.client.cache(keys::EXTERNAL_SESSIONS).open().await?;
-    if agent.catalog.is_partial() {
-        timeout(WHOLE_COPY_AFTER, until_any(&copy)).await.unwrap_or(Ok(()))?;
+    loop {
+        until_any(&copy).await?;
+        watch_sessions(agent, &copy).await?;
     }
+}
+
+/// Returns when there are no sessions, because it makes the agent follow all services.
+async fn watch_sessions(agent: &Context, copy: &Cache) -> Result<()> {
     // It also reports the changes of nodes.
     let mut changes = agent.catalog.subscribe(Scope::Everything);
     loop {
         changes.index.mark_unchanged();
         let sessions = copy.list(keys::EXTERNAL_SESSIONS).await?;
         let mut by_node = by_node(&sessions.value);
-        if !by_node.is_empty() {
-            let members = Vec::from_iter(by_node.keys().filter_map(|node| agent.nodes.member(node)));
-            let records = members.iter().map(|member| &member.record).filter(|record| record.is_external);
-            let copied = checks(records, &agent.catalog.list());
-            by_node.retain(|node, sessions| !failed(sessions, copied.get(*node)).is_empty());
+        if by_node.is_empty() {
+            return Ok(());
         }
+        let members = Vec::from_iter(by_node.keys().filter_map(|node| agent.nodes.member(node)));
+        let records = members.iter().map(|member| &member.record).filter(|record| record.is_external);
+        let copied = checks(records, &agent.catalog.list());
+        by_node.retain(|node, sessions| !failed(sessions, copied.get(*node)).is_empty());
         end_failed(agent, by_node).await?;
         tokio::select! {
             () = copy.changed(sessions.revision) => {}
-            _ = changes.index.changed(), if !sessions.value.is_empty() => {}
+            _ = changes.index.changed() => {}
         }
     }
 }

@@ -59,26 +59,31 @@ impl<'a> CatalogRead<'a> {
         let agent = &call.agent;
         // The data can be newer than this index, but never older. So the client misses no change.
         let index = read.index(agent, &scope);
-        let respond = |body, age| with_index(encoded(body), index, age);
         if read.is_consistent {
             let list = Box::pin(read_cluster(agent, service)).await.map_err(retryable)?;
             let body = selection.render(agent, || Snapshot::new(call, &list, service), render).await?;
-            return Ok(respond(body, Duration::ZERO));
+            return Ok(with_index(encoded(body), index, Duration::ZERO));
         }
         read.check_age(age)?;
-        if !selection.accepts_all() {
-            let snapshot = || Snapshot::new(call, &agent.catalog.list(), service);
-            return Ok(respond(selection.render(agent, snapshot, render).await?, age));
+        let body = if selection.accepts_all() {
+            let mut list = agent.catalog.list();
+            match cached(&mut list, &scope, cache_slot) {
+                Some(Some(response)) => response.body(),
+                _ => {
+                    let body = render(&Snapshot::new(call, &list, service), &selection);
+                    if let Some(cached) = cached(&mut list, &scope, cache_slot) {
+                        *cached = Some(CachedResponse::new(&body));
+                    }
+                    body
+                }
+            }
+        } else {
+            selection.render(agent, || Snapshot::new(call, &agent.catalog.list(), service), render).await?
+        };
+        if body.trim_ascii() == b"[]" {
+            agent.catalog.require_copy(service)?;
         }
-        let mut list = agent.catalog.list();
-        if let Some(Some(response)) = cached(&mut list, &scope, cache_slot) {
-            return Ok(respond(response.body(), age));
-        }
-        let body = render(&Snapshot::new(call, &list, service), &selection);
-        if let Some(cached) = cached(&mut list, &scope, cache_slot) {
-            *cached = Some(CachedResponse::new(&body));
-        }
-        Ok(respond(body, age))
+        Ok(with_index(encoded(body), index, age))
     }
 
     /// Waits until the agent can answer, and returns the age of its copy.

@@ -27,6 +27,7 @@ use tokio::{
 };
 
 use self::{
+    follow::Confirmation,
     list::FIRST_PROBE_MAX,
     singles::Singles,
     whole::{Demand, Extent},
@@ -38,7 +39,7 @@ pub(crate) use self::{
 use super::index::SavedIndexes;
 pub(crate) use super::index::Scope;
 use crate::{
-    copies::{history::RetryLock, instance::CheckedInstance},
+    copies::{history::Timeline, instance::CheckedInstance},
     local::Local,
     problem::{Problem, Result},
 };
@@ -69,7 +70,7 @@ pub(crate) struct Catalog {
     /// Set once the agent has resumed its own and its unconfirmed instances, which the first read must find.
     may_read: SetOnce<()>,
     singles: Mutex<Singles>,
-    retry_lock: RetryLock,
+    timeline: Timeline,
     /// The part of the list that comes from the saved copy.
     saved: Mutex<Coverage>,
     /// When the agent stopped waiting for its first read. From then on, it answers with what it has.
@@ -83,7 +84,7 @@ pub(crate) struct Catalog {
 pub(crate) type Coverage = BTreeMap<Option<String>, Instant>;
 
 /// When the cluster last confirmed a copy, or why there is none. `None` until that is known.
-type SyncStatus = Option<Result<Instant>>;
+type SyncStatus = Option<Result<Confirmation>>;
 
 /// Reports the index of a part of the list.
 pub(crate) struct Subscription {
@@ -95,6 +96,7 @@ pub(crate) struct Subscription {
 impl Catalog {
     pub(crate) fn new(services: Services, local: Arc<Local>, whole_copy_max: usize) -> Catalog {
         Catalog {
+            timeline: Timeline::start(&services.client),
             services,
             local,
             list: Mutex::new(List::new()),
@@ -104,7 +106,6 @@ impl Catalog {
             demand: watch::Sender::default(),
             may_read: SetOnce::new(),
             singles: Mutex::default(),
-            retry_lock: RetryLock::default(),
             saved: Mutex::default(),
             started_at: watch::Sender::new(None),
             missing_changed: Notify::new(),
@@ -131,9 +132,9 @@ impl Catalog {
             self.ask_for_all();
         }
         if self.started_at.borrow().is_some()
-            && let Some(Ok(confirmed_at)) = *self.all.borrow()
+            && let Some(Ok(confirmation)) = &*self.all.borrow()
         {
-            return Ok(confirmed_at.elapsed());
+            return Ok(confirmation.age());
         }
         // The box keeps the futures of all queries small.
         let confirmed_at = Box::pin(async {
@@ -220,23 +221,28 @@ impl Catalog {
         let started_at = self.until_started().await;
         let saved = self.saved_date(service);
         // The read may have succeeded in the meantime.
-        let read = self.all.borrow().clone().and_then(Result::ok);
+        let read = date_of(&self.all.borrow());
         let has_own = allows_own && service.is_some_and(|name| self.list().of_service(name).next().is_some());
         read.or(saved).or(has_own.then(|| started_at - OUTDATED_AFTER))
     }
 
     /// Whether the agent answers although the cluster has not confirmed the list recently.
     pub(crate) fn is_outdated(&self) -> bool {
-        let is_old = |confirmed_at: &Instant| confirmed_at.elapsed() >= OUTDATED_AFTER;
-        let all = self.all.borrow().clone();
-        match all {
-            Some(Ok(confirmed_at)) => is_old(&confirmed_at),
-            _ if self.follows_singles() => {
-                let has_old_saved = self.saved().values().any(is_old);
-                has_old_saved || self.singles().has_outdated()
+        self.time_until_outdated().is_zero()
+    }
+
+    /// If the cluster confirms nothing more, the list is outdated after this time at the earliest.
+    pub(crate) fn time_until_outdated(&self) -> Duration {
+        let all = date_of(&self.all.borrow());
+        let oldest = match all {
+            None if self.follows_singles() => {
+                let saved = self.saved().values().min().copied();
+                saved.into_iter().chain(self.singles().oldest_date()).min()
             }
-            _ => self.started_at.borrow().is_some(),
-        }
+            None if self.started_at.borrow().is_some() => return Duration::ZERO,
+            all => all,
+        };
+        OUTDATED_AFTER.saturating_sub(oldest.map_or(Duration::ZERO, |at| at.elapsed()))
     }
 
     /// Whether this process has read the list of a service, or of all, from the cluster.
@@ -247,6 +253,14 @@ impl Catalog {
     /// When the cluster last confirmed the copy of a service, or of all. `None` if there is not even a saved one.
     pub(crate) fn copy_date(&self, service: Option<&str>) -> Option<Instant> {
         self.read_date(service).or_else(|| self.saved_date(service))
+    }
+
+    /// Fails if the list has only the agent's own instances of a service. Call it before an empty answer, because there may be others.
+    pub(crate) fn require_copy(&self, service: Option<&str>) -> Result<()> {
+        let problem = || {
+            Problem::unavailable("No cluster leader: the agent knows only its own instances of this service")
+        };
+        self.copy_date(service).map(drop).ok_or_else(problem)
     }
 
     fn read_date(&self, service: Option<&str>) -> Option<Instant> {
@@ -297,6 +311,11 @@ impl Catalog {
         if self.is_partial() {
             self.resume_singles();
         }
+    }
+
+    /// Ends the tasks that follow single services. They keep the catalog alive.
+    pub(crate) fn close(&self) {
+        self.singles().stop();
     }
 
     pub(crate) fn finish_start(&self) {
@@ -392,7 +411,7 @@ pub(crate) fn check_age(age: Duration, max: Option<Duration>) -> Result<()> {
 }
 
 fn date_of(status: &SyncStatus) -> Option<Instant> {
-    status.as_ref()?.as_ref().ok().copied()
+    status.as_ref()?.as_ref().ok().map(Confirmation::date)
 }
 
 /// A service can be saved under its name in lower case.
@@ -402,8 +421,9 @@ fn saved_date(saved: &Coverage, service: Option<&str>) -> Option<Instant> {
 }
 
 /// `None` if the sender is dropped first.
-async fn settled(mut sync_status: watch::Receiver<SyncStatus>) -> SyncStatus {
-    sync_status.wait_for(Option::is_some).await.ok()?.clone()
+async fn settled(mut sync_status: watch::Receiver<SyncStatus>) -> Option<Result<Instant>> {
+    let status = sync_status.wait_for(Option::is_some).await.ok()?;
+    Some(status.as_ref()?.as_ref().map(Confirmation::date).map_err(Problem::clone))
 }
 
 impl Drop for Subscription {

@@ -3,6 +3,7 @@
 
 mod keys;
 mod lateness;
+mod timeline;
 
 use std::{mem, time::Duration};
 
@@ -11,7 +12,7 @@ use tenure_client::{Client, RetryPause};
 use tokio::{join, time::timeout};
 
 use self::lateness::Lateness;
-pub(crate) use self::{keys::KeyHistory, lateness::RetryLock};
+pub(crate) use self::{keys::KeyHistory, timeline::Timeline};
 use super::index::{Positions, Source};
 
 /// A change waits this long for its position. After that, it is shown with a local index.
@@ -42,12 +43,12 @@ pub(crate) struct Explanation {
 }
 
 impl History {
-    pub(super) fn start(client: &Client, follower: &Follower, retry_lock: &RetryLock) -> History {
+    pub(super) fn start(client: &Client, follower: &Follower, timeline: &Timeline) -> History {
         let prefixes = &follower.prefixes;
         History {
             instances: KeyHistory::start(client, &prefixes.instances, Source::Instances),
             maintenance: KeyHistory::start(client, &prefixes.maintenance, Source::Maintenance),
-            lateness: Lateness::start(client, &prefixes.instances, follower.lease_news.clone(), retry_lock),
+            lateness: timeline.subscribe(&prefixes.instances, follower.lease_news.clone()),
             is_first: true,
         }
     }
@@ -64,9 +65,15 @@ impl History {
         let _ = timeout(if self.is_first { FIRST_WAIT_MAX } else { WAIT_MAX }, answers).await;
     }
 
+    /// Waits until late leases have got positions since the last [`History::explain`].
+    pub(super) async fn until_news(&mut self) {
+        self.lateness.until_news().await;
+    }
+
     /// Explains the changes that were looked up. Call it regularly, because answers can arrive later.
     pub(super) fn explain(&mut self, follower: &Follower) -> Explanation {
         let is_first = mem::take(&mut self.is_first);
+        self.lateness.note_seen();
         let is_complete = self.instances.is_complete() && self.maintenance.is_complete();
         let Some(has_timeline) = self.lateness.has_timeline().filter(|_| is_complete) else {
             return Explanation::default();

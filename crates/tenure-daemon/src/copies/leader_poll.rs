@@ -1,5 +1,5 @@
-//! Knows the cluster's leader, and so whether the cluster is available. It asks only if the heartbeats stop or show an election. Routes
-//! that need no token answer from the last result, so anonymous callers cause few requests to the cluster.
+//! Knows the cluster's leader, and so whether the cluster is available. It asks only if the heartbeats stop, or if a caller needs the
+//! leader after an election. Routes that need no token answer from the last result, so anonymous callers cause few requests to the cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -50,17 +50,32 @@ impl LeaderPoll {
 
     /// The `host:port` of the leader.
     pub(crate) async fn leader(&self) -> Result<String> {
-        Ok(self.members().await?.leader)
+        let known = self.members().await?;
+        match self.client.heartbeat() {
+            Some(heartbeat) if heartbeat.raft_term > known.raft_term => {
+                self.refresh().await;
+                Ok(self.members().await?.leader)
+            }
+            Some(_) => Ok(known.leader),
+            None => {
+                self.must_ask.notify_waiters();
+                Ok(known.leader)
+            }
+        }
     }
 
     /// Heartbeats do not show a change of the members.
     pub(crate) async fn voters(&self) -> Result<Vec<String>> {
+        self.refresh().await;
+        Ok(self.members().await?.voters)
+    }
+
+    async fn refresh(&self) {
         let mut asked_at = self.asked_at.subscribe();
         if asked_at.borrow().elapsed() > PAUSE {
             self.must_ask.notify_waiters();
             let _ = timeout(REFRESH_WAIT_MAX, asked_at.changed()).await;
         }
-        Ok(self.members().await?.voters)
     }
 
     async fn members(&self) -> Result<Members> {
@@ -72,6 +87,11 @@ impl LeaderPoll {
     /// Why the last attempt has failed, if it has.
     pub(crate) fn failure(&self) -> Option<Problem> {
         self.members.borrow().as_ref()?.as_ref().err().cloned()
+    }
+
+    /// Waits until an attempt has another result than the one before.
+    pub(crate) async fn until_change(&self) {
+        let _ = self.members.subscribe().changed().await;
     }
 
     pub(crate) async fn until_success(&self) {
@@ -88,7 +108,7 @@ impl LeaderPoll {
         let mut retry_pause = RETRY_PAUSE;
         loop {
             let new = self.ask().await;
-            let raft_term = new.as_ref().ok().map(|members| members.raft_term);
+            let has_failed = new.is_err();
             let old = self.members.borrow().clone();
             // Each blocked query for keys waits for a change.
             if old.as_ref() != Some(&new) {
@@ -102,14 +122,14 @@ impl LeaderPoll {
                 _ => {}
             }
             self.asked_at.send_replace(Instant::now());
-            let Some(raft_term) = raft_term else {
-                retry_pause.wait().await;
+            if has_failed {
+                sleep(retry_pause.take() + self.client.fleet_pause()).await;
                 continue;
-            };
+            }
             retry_pause.reset();
             sleep(PAUSE).await;
             tokio::select! {
-                () = self.client.while_leader_stays(raft_term) => {}
+                () = self.client.while_heartbeats_arrive() => {}
                 () = self.must_ask.notified() => {}
             }
         }

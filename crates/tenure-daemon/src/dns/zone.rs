@@ -246,6 +246,9 @@ impl Zone {
                     continue;
                 }
             }
+            if self.agent.catalog.require_copy(Some(reading.service)).is_err() {
+                otherwise = Found::Unknown;
+            }
             match self.derived().select(&self.agent.catalog.list(), &reading, &self.agent.nodes.members()) {
                 None => {}
                 Some(Selection { targets, is_parent, .. }) if is_parent || !targets.endpoints.is_empty() => {

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 use tenure_agent::services::node::{key, record_key};
-use tenure_client::{Compare, Get, Grant, LeaseId, Loss, Put, Txn, leases::NewLease};
+use tenure_client::{Compare, Get, Grant, GroupLease, LeaseId, Loss, Put, Txn, leases::NewLease};
 use tokio::time::{sleep, timeout};
 
 use super::{Node, Nodes, RETRY_PAUSE, name::Verdict};
@@ -15,7 +15,14 @@ use crate::{
 
 impl Nodes {
     /// Fails when the agent has lost its place in the list. Returns the other agent if that keeps the name.
-    pub(super) async fn join_and_stay(&self, mut has_record: bool) -> Result<Node> {
+    ///
+    /// If renewals get no answer in time, the lease is left in `lapsed`, and is renewed until the agent joins again. The cluster's clock
+    /// stops during an outage, so the lease usually still exists. Otherwise, all nodes of a large fleet would expire while they return.
+    pub(super) async fn join_and_stay(
+        &self,
+        mut has_record: bool,
+        lapsed: &mut Option<GroupLease>,
+    ) -> Result<Node> {
         if !*self.is_needed.borrow() && !self.has_sessions().await? {
             self.until_needed().await;
         }
@@ -27,6 +34,7 @@ impl Nodes {
         let (grant, alive) = loop {
             let stored =
                 self.client.get(Get::key(key(&self.local.node.name))).await?.kvs.pop().unwrap_or_default();
+            *lapsed = None;
             let verdict = match Node::decode(&stored).filter(|holder| holder.lease != 0) {
                 Some(holder) => match self.judge(&holder).await? {
                     Verdict::Refuse => return Ok(holder),
@@ -54,21 +62,24 @@ impl Nodes {
         self.own.send_replace(Some(Ok(grant.id)));
         Err(tokio::select! {
             problem = self.stay(grant.id, has_record) => problem,
-            loss = alive => Problem::unavailable(format!("the agent has lost the lease of its node: {loss}")),
+            (loss, lease) = alive => {
+                *lapsed = lease.filter(|_| matches!(loss, Loss::Unanswered { .. }));
+                Problem::unavailable(format!("the agent has lost the lease of its node: {loss}"))
+            }
             never = self.guard_name(&grant) => match never {},
             never = self.keep_reaping(grant.id) => match never {},
         })
     }
 
     /// Renews the lease from now on. The result waits for its loss.
-    fn keep_alive(&self, grant: &Grant) -> BoxFuture<'static, Loss> {
+    fn keep_alive(&self, grant: &Grant) -> BoxFuture<'static, (Loss, Option<GroupLease>)> {
         // etcd has no messages that renew several leases.
         if grant.uses_etcd_api {
             let alive = self.client.hold(grant, None);
-            return Box::pin(async move { alive.lost().await });
+            return Box::pin(async move { (alive.lost().await, None) });
         }
         let lease = self.group.keep(grant);
-        Box::pin(async move { lease.lost().await })
+        Box::pin(async move { (lease.lost().await, Some(lease)) })
     }
 
     fn warn_if_cloned(&self) {

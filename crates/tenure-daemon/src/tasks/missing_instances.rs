@@ -85,8 +85,10 @@ async fn gather(agent: &Arc<Context>) {
     agent.catalog.until_started().await;
     loop {
         let mut findings = Vec::new();
+        let is_idle = outage.is_none() && !agent.catalog.list().has_missing();
         tokio::select! {
-            _ = ticks.tick() => probes_left = PROBES_PER_TICK_MAX,
+            () = agent.until_outage_is_possible(), if is_idle => probes_left = PROBES_PER_TICK_MAX,
+            _ = ticks.tick(), if !is_idle => probes_left = PROBES_PER_TICK_MAX,
             () = agent.catalog.missing_changed.notified() => {}
             Some(finding) = tasks.join_next() => {
                 findings.push(finding);
@@ -150,7 +152,11 @@ async fn gather(agent: &Arc<Context>) {
 /// agree again. One agent's write serves all, so each waits for a random time.
 async fn share_indexes(agent: &Context) {
     let mut write_count = 0;
+    let mut changes = agent.catalog.list().changes();
     loop {
+        while !agent.catalog.list().has_diverged() && changes.changed().await.is_ok() {
+            write_count = 0;
+        }
         sleep(SHARE_EVERY.mul_f64(0.5 + rand::random::<f64>())).await;
         if !agent.catalog.list().lacks_shared_index() {
             write_count = 0;

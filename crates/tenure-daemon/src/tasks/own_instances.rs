@@ -77,8 +77,17 @@ async fn keep_pinning(agent: &Context, phases: watch::Sender<Phase>) {
         let has_list_changes = list_changes.borrow_and_update().has_changed();
         if has_own_changes || has_list_changes || phase != before || !failures.is_empty() {
             failures = update(agent, phase, &failures).await;
+            sleep(PAUSE).await;
+        } else if phase != Phase::Connected {
+            sleep(PAUSE).await;
+        } else {
+            tokio::select! {
+                () = agent.until_outage_is_possible() => {}
+                Ok(()) = changes.changed() => changes.mark_changed(),
+                Ok(()) = node_changes.changed() => node_changes.mark_changed(),
+                Ok(()) = list_changes.changed() => list_changes.mark_changed(),
+            }
         }
-        sleep(PAUSE).await;
     }
 }
 

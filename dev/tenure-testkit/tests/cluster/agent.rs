@@ -13,6 +13,7 @@ mod indexes;
 mod kv;
 mod kv_locks;
 mod kv_sets;
+mod large_fleet;
 mod membership;
 mod missing;
 mod nodes;

@@ -53,6 +53,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-daemon/src/copies/catalog/list.rs", "when a caller last used a service"),
     ("crates/tenure-daemon/src/copies/catalog/singles.rs", "the same"),
     ("crates/tenure-daemon/src/copies/catalog/whole.rs", "when a caller last listed all services"),
+    ("crates/tenure-daemon/src/copies/history/timeline.rs", "when to read the timeline again"),
     ("crates/tenure-daemon/src/copies/leader_poll.rs", "how old the list of members is"),
     ("crates/tenure-daemon/src/copies/servers.rs", "when a caller last read the members"),
     ("crates/tenure-daemon/src/dns/zone.rs", "how long a query waits for the cluster"),

@@ -3,27 +3,42 @@
 use std::{mem, time::Duration};
 
 use tenure_agent::services::{Change, Follower};
-use tokio::time::{Instant, timeout};
+use tenure_client::CacheAge;
+use tokio::time::{Instant, sleep};
 
 use super::{Catalog, OUTDATED_AFTER, reload::Reload};
 use crate::{copies::history::History, problem::Problem};
 
-/// How often the date of a copy is updated while it has no changes.
-const AGE_EVERY: Duration = Duration::from_secs(1);
+/// How often a copy without changes takes in what the cluster's history has lost, and checks whether its permission has ended.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The same for a single service whose history is known. An agent can follow a thousand of them.
-const IDLE_AGE_EVERY: Duration = Duration::from_secs(3);
+/// The same for a single service that is outdated. An agent can follow a thousand, so it does not check those that are current.
+const SINGLE_CHECK_EVERY: Duration = Duration::from_secs(3);
 
-/// Ends shortly before a copy of this age would count as outdated, because the cluster may have confirmed it since.
-fn idle_pause(age: Duration) -> Duration {
-    let left = OUTDATED_AFTER.checked_sub(age);
-    left.map_or(IDLE_AGE_EVERY, |left| left.saturating_sub(AGE_EVERY / 2).clamp(AGE_EVERY, IDLE_AGE_EVERY))
+/// Tells when the cluster last confirmed all caches from which a copy is built.
+#[derive(Clone)]
+pub(super) struct Confirmation(Vec<CacheAge>);
+
+impl Confirmation {
+    pub(super) fn age(&self) -> Duration {
+        self.0.iter().map(CacheAge::get).max().unwrap_or_default()
+    }
+
+    pub(super) fn date(&self) -> Instant {
+        Instant::now() - self.age()
+    }
+}
+
+impl FromIterator<Confirmation> for Confirmation {
+    fn from_iter<I: IntoIterator<Item = Confirmation>>(parts: I) -> Confirmation {
+        Confirmation(parts.into_iter().flat_map(|part| part.0).collect())
+    }
 }
 
 impl Catalog {
-    /// Passes to `confirm` when the cluster last confirmed the copy. Returns if there is no first copy, or if the user has lost the
-    /// permission. An outage keeps the last copy.
-    pub(super) async fn follow(&self, service: Option<&str>, confirm: impl Fn(Instant)) -> Problem {
+    /// Calls `confirm` once the list has the first copy. Returns if there is none, or if the user has lost the permission. An outage keeps
+    /// the last copy.
+    pub(super) async fn follow(&self, service: Option<&str>, confirm: impl FnOnce(Confirmation)) -> Problem {
         // Boxed, because an agent can follow a thousand services, and this future is large.
         let mut follower = match Box::pin(self.services.follow(service)).await {
             Ok(follower) => follower,
@@ -34,7 +49,7 @@ impl Catalog {
         }
         follower.has_checks = true;
         let first = follower.changes().await;
-        let mut history = History::start(&self.services.client, &follower, &self.retry_lock);
+        let mut history = History::start(&self.services.client, &follower, &self.timeline);
         let mut causes = follower.take_causes();
         let orders = mem::take(&mut causes.orders);
         history.look_up(causes).await;
@@ -43,15 +58,15 @@ impl Catalog {
         self.list().note_first_read();
         self.missing_changed.notify_one();
         self.take_saved(service);
+        let confirmation = Confirmation(follower.ages().into());
+        confirm(confirmation.clone());
         let has_preview = self.list().has_preview();
         // It collects changes only while the history is asked, which has a time limit.
         let mut next_batch = Vec::new();
         let mut is_explained = false;
         loop {
-            let age = follower.age().await;
-            confirm(Instant::now() - age);
-            let is_old = age > OUTDATED_AFTER;
-            if is_old
+            let time_left = OUTDATED_AFTER.checked_sub(confirmation.age());
+            if time_left.is_none()
                 && let Some(problem) = follower.failures().map(Problem::from).find(Problem::is_forbidden)
             {
                 self.list().clear(service, &self.local);
@@ -60,8 +75,13 @@ impl Catalog {
             let mut batch = mem::take(&mut next_batch);
             if batch.is_empty() {
                 let is_idle = service.is_some() && is_explained;
-                let pause = if is_idle { idle_pause(age) } else { AGE_EVERY };
-                batch = timeout(pause, self.receive(&mut follower)).await.unwrap_or_default();
+                let idle_pause = time_left.map_or(SINGLE_CHECK_EVERY, |left| left.max(CHECK_EVERY));
+                batch = tokio::select! {
+                    biased;
+                    changes = self.receive(&mut follower) => changes,
+                    () = history.until_news() => Vec::new(),
+                    () = sleep(if is_idle { idle_pause } else { CHECK_EVERY }) => Vec::new(),
+                };
             }
             let mut causes = follower.take_causes();
             let orders = mem::take(&mut causes.orders);

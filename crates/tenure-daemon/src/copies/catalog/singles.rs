@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Catalog, Coverage, OUTDATED_AFTER, RETRY_PAUSE, SyncStatus, date_of, spellings};
+use super::{Catalog, Confirmation, Coverage, OUTDATED_AFTER, RETRY_PAUSE, SyncStatus, date_of, spellings};
 use crate::{
     copies::instance::CheckedInstance,
     problem::{Problem, Result},
@@ -39,8 +39,8 @@ const SEARCH_PAUSE_IF_EMPTY: RetryPause = RetryPause::new(Duration::from_secs(2)
 pub(super) struct Singles {
     followed: HashMap<String, Single>,
     dormant: BTreeMap<String, Dormant>,
-    /// No followed service has an earlier date, because dates only grow.
-    oldest: Option<Instant>,
+    /// No followed service has an earlier date than this one had, because dates only grow.
+    oldest: Option<(Instant, String)>,
 }
 
 struct Single {
@@ -64,13 +64,17 @@ impl Singles {
         self.followed.iter().filter_map(|(key, single)| Some((key, date_of(&single.status.borrow())?)))
     }
 
-    /// It is called several times a second, so it looks at the services only if one can be outdated.
-    pub(super) fn has_outdated(&mut self) -> bool {
-        let is_outdated = |confirmed_at: Instant| confirmed_at.elapsed() >= OUTDATED_AFTER;
-        if self.oldest.is_none_or(is_outdated) {
-            self.oldest = self.dates().map(|(_, confirmed_at)| confirmed_at).min();
+    /// No followed service has an earlier date. If it is outdated, so is a service. It is called often, so it rarely looks at all of them.
+    pub(super) fn oldest_date(&mut self) -> Option<Instant> {
+        let is_outdated = |at: Instant| at.elapsed() >= OUTDATED_AFTER;
+        if self
+            .oldest
+            .as_ref()
+            .is_none_or(|(at, key)| is_outdated(*at) && !self.date(key).is_some_and(is_outdated))
+        {
+            self.oldest = self.dates().map(|(key, at)| (at, key)).min().map(|(at, key)| (at, key.clone()));
         }
-        self.oldest.is_some_and(is_outdated)
+        self.oldest.as_ref().map(|(at, _)| *at)
     }
 
     /// They still answer, but get no more changes.
@@ -148,8 +152,8 @@ impl Catalog {
 
     async fn follow_single(self: Arc<Self>, key: String, status: watch::Sender<SyncStatus>) {
         let mut pause = RETRY_PAUSE;
-        let confirm = |confirmed_at| {
-            if date_of(&status.send_replace(Some(Ok(confirmed_at)))).is_none() {
+        let confirm = |confirmation| {
+            if date_of(&status.send_replace(Some(Ok(confirmation)))).is_none() {
                 self.singles().dormant.remove(&key);
             }
         };
@@ -169,26 +173,26 @@ impl Catalog {
     }
 
     /// Like [`Catalog::follow`], for all names that differ from this one only in case.
-    async fn follow_spellings(&self, key: &str, confirm: impl Fn(Instant)) -> Problem {
+    async fn follow_spellings(&self, key: &str, confirm: impl Fn(Confirmation)) -> Problem {
         let mut found = match Box::pin(self.find_spellings(key)).await {
             Ok(found) => found,
             Err(problem) => return problem,
         };
-        let dates = Mutex::new(BTreeMap::new());
-        let dates = || dates.lock().expect("nothing panics while it is locked");
+        let spellings = Mutex::new(BTreeMap::new());
+        let spellings = || spellings.lock().expect("nothing panics while it is locked");
         let follow = async |name: String| {
-            let confirm_one = |confirmed_at| {
-                dates().insert(name.clone(), Some(confirmed_at));
-                let oldest = dates().values().min().copied();
-                oldest.flatten().into_iter().for_each(&confirm);
+            let confirm_one = |confirmation| {
+                spellings().insert(name.clone(), Some(confirmation));
+                let of_all: Option<_> = spellings().values().cloned().collect();
+                of_all.into_iter().for_each(&confirm);
             };
             self.follow(Some(&name), confirm_one).await
         };
         let mut followers = FuturesUnordered::new();
         let mut pause_if_empty = SEARCH_PAUSE_IF_EMPTY;
         loop {
-            found.retain(|name| !dates().contains_key(name));
-            dates().extend(found.iter().map(|name| (name.clone(), None)));
+            found.retain(|name| !spellings().contains_key(name));
+            spellings().extend(found.iter().map(|name| (name.clone(), None)));
             followers.extend(found.into_iter().map(|name| Box::pin(follow(name))));
             let search = async {
                 pause_if_empty.wait().await;

@@ -7,7 +7,7 @@ use tenure_agent::services::INSTANCES;
 use tenure_client::{Get, RetryPause};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Catalog, RETRY_PAUSE, RETRY_PAUSE_FORBIDDEN, date_of};
+use super::{Catalog, Confirmation, RETRY_PAUSE, RETRY_PAUSE_FORBIDDEN, date_of};
 use crate::problem::Result;
 
 /// A large copy is kept for this time after the last request for everything.
@@ -128,7 +128,7 @@ impl Catalog {
             }
             self.may_read.wait().await;
             tokio::select! {
-                problem = self.follow(None, |confirmed_at| self.confirm_all(confirmed_at)) => return Err(problem),
+                problem = self.follow(None, |confirmation| self.confirm_all(confirmation)) => return Err(problem),
                 () = self.until_too_large() => self.become_partial(),
             }
         }
@@ -138,11 +138,10 @@ impl Catalog {
         Ok(self.services.client.get(Get::prefix(INSTANCES).count_only()).await?.count as usize)
     }
 
-    fn confirm_all(&self, confirmed_at: Instant) {
-        if date_of(&self.all.send_replace(Some(Ok(confirmed_at)))).is_none() {
-            self.singles().clear();
-            self.extent.send_replace(Extent::Whole);
-        }
+    fn confirm_all(&self, confirmation: Confirmation) {
+        self.all.send_replace(Some(Ok(confirmation)));
+        self.singles().clear();
+        self.extent.send_replace(Extent::Whole);
     }
 
     /// It does not return during an outage, which is when the whole copy is useful.

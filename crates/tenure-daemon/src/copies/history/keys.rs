@@ -4,7 +4,7 @@
 use std::{mem, time::Duration};
 
 use tenure_agent::services::KeyChanges;
-use tenure_client::{Client, ClientError, Filter, Get, Heartbeat, Notice, Reason, Watch};
+use tenure_client::{Client, ClientError, Filter, Get, Notice, Reason, Watch};
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -25,6 +25,7 @@ const PROGRESS_PAUSE: Duration = Duration::from_millis(200);
 const MEMBER_PROGRESS_PAUSE_MAX: Duration = Duration::from_secs(4);
 
 pub(crate) struct KeyHistory {
+    client: Client,
     state: watch::Sender<State>,
     _task: JoinSet<()>,
 }
@@ -60,7 +61,7 @@ impl KeyHistory {
         };
         let mut task = JoinSet::new();
         task.spawn(reader.run());
-        KeyHistory { state, _task: task }
+        KeyHistory { client: client.clone(), state, _task: task }
     }
 
     /// Waits until the revisions of these changes are known. The search continues if the future is dropped.
@@ -72,6 +73,9 @@ impl KeyHistory {
             }
             state.revision = revision;
             state.raise_floor((revision / WINDOW - 1) * WINDOW);
+            if let Some(heartbeat) = self.client.recent_heartbeat().filter(|_| state.has_common_floor()) {
+                state.raise_floor(heartbeat.compact_revision);
+            }
             may_have_deletions
         });
         if may_have_deletions {
@@ -104,6 +108,11 @@ impl State {
         self.known_until >= self.revision
     }
 
+    /// All sources use the floor of this one.
+    fn has_common_floor(&self) -> bool {
+        self.source == Source::Instances
+    }
+
     fn add(&mut self, key: &[u8], revision: i64) {
         let has_services = self.source != Source::Nodes;
         self.found.add(service_of(key).filter(|_| has_services), revision.cast_unsigned());
@@ -119,8 +128,7 @@ impl State {
 impl Reader {
     async fn run(mut self) {
         let mut state = self.state.subscribe();
-        // All sources have the same floor.
-        let polls = state.borrow().source == Source::Instances;
+        let polls = state.borrow().has_common_floor();
         let mut pause = RETRY_PAUSE;
         let mut poll = Box::pin(self.until_compacted());
         loop {
@@ -188,7 +196,8 @@ impl Reader {
         }
     }
 
-    /// An agent that starts now cannot see behind a compaction, so running agents must raise their floor too.
+    /// An agent that starts now cannot see behind a compaction, so running agents must raise their floor too. This asks a server that
+    /// sends no heartbeats.
     fn until_compacted(&self) -> impl Future<Output = ClientError> + use<> {
         let client = self.client.clone();
         let key = self.prefix.clone();
@@ -196,13 +205,9 @@ impl Reader {
         async move {
             loop {
                 sleep(POLL_EVERY).await;
+                client.while_heartbeats_are_recent().await;
                 let floor = state.borrow().floor;
-                if let Some(Heartbeat { compact_revision, .. }) = client.recent_heartbeat() {
-                    if compact_revision > floor {
-                        return ClientError::Compacted { compact_revision };
-                    }
-                } else if let Ok(Err(error)) =
-                    Box::pin(timeout(POLL_EVERY, check_kept(&client, &key, floor))).await
+                if let Ok(Err(error)) = Box::pin(timeout(POLL_EVERY, check_kept(&client, &key, floor))).await
                 {
                     return error;
                 }

@@ -1,5 +1,5 @@
-//! Reads from the cluster's timeline when the leases of instances became late or recovered. These changes have no revision, but their
-//! dates are replicated.
+//! When the leases of one copy's instances became late or recovered. These changes have no revision, but their dates are replicated.
+//! `timeline.rs` reads them from the cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -7,17 +7,13 @@ use std::{
     time::Duration,
 };
 
-use tenure_client::{
-    Client, ClientError,
-    events::{ListEventsRequest, TimelineEntry},
-};
+use tenure_client::events::TimelineEntry;
 use tokio::{
-    sync::{Mutex, Notify, watch},
-    task::JoinSet,
-    time::{Instant, timeout, timeout_at},
+    sync::{Notify, watch},
+    time::{Instant, timeout},
 };
 
-use super::{POLL_EVERY, RETRY_PAUSE, service_of};
+use super::service_of;
 use crate::copies::index::Positions;
 
 /// A member can report a late lease shortly before the leader has recorded it. The pause doubles with each request.
@@ -26,23 +22,15 @@ const FIRST_PAUSE: Duration = Duration::from_millis(15);
 /// An event waits this long for the copy. The timeline may lack the event that reversed it.
 const HOLD_MAX: Duration = Duration::from_secs(30);
 
-const KINDS: [&str; 2] = ["late", "recovered"];
-
-/// A search for the newest event passes all events of other kinds. With these frequent ones, it ends early.
-const OTHER_KINDS: [&str; 5] =
-    ["override_set", "override_ended", "job_failed", "lock_broken", "leader_changed"];
-
-/// The services of an agent retry their reads one at a time, so that a slow cluster can finish them.
-pub(crate) type RetryLock = Arc<Mutex<()>>;
-
 pub(super) struct Lateness {
     state: watch::Sender<State>,
+    /// The timeline is read for this copy as long as this exists.
+    seen: watch::Receiver<State>,
     must_read: Arc<Notify>,
-    _task: JoinSet<()>,
 }
 
 #[derive(Default)]
-struct State {
+pub(super) struct State {
     /// `None` until the cluster has answered.
     has_timeline: Option<bool>,
     /// The events that were not taken yet, the oldest first. [`HOLD_MAX`] limits them.
@@ -60,25 +48,17 @@ struct Event {
 }
 
 impl Lateness {
-    /// `news` changes whenever the timeline may have new events for this prefix.
-    pub(super) fn start(
-        client: &Client,
-        prefix: &str,
-        news: watch::Receiver<()>,
-        retry_lock: &RetryLock,
-    ) -> Lateness {
-        let state = watch::Sender::default();
-        let must_read = Arc::default();
-        let mut task = JoinSet::new();
-        task.spawn(follow(
-            client.clone(),
-            prefix.to_owned(),
-            state.clone(),
-            Arc::clone(&must_read),
-            news,
-            Arc::clone(retry_lock),
-        ));
-        Lateness { state, must_read, _task: task }
+    pub(super) fn new(state: watch::Sender<State>, must_read: Arc<Notify>) -> Lateness {
+        Lateness { seen: state.subscribe(), state, must_read }
+    }
+
+    pub(super) fn note_seen(&mut self) {
+        self.seen.mark_unchanged();
+    }
+
+    /// Waits for a change since [`Lateness::note_seen`].
+    pub(super) async fn until_news(&mut self) {
+        self.seen.changed().await.expect("`self` has a sender");
     }
 
     pub(super) fn has_timeline(&self) -> Option<bool> {
@@ -131,11 +111,27 @@ impl Lateness {
 }
 
 impl State {
+    /// Takes in the entries for this prefix. Returns whether there are any.
+    pub(super) fn add_all(&mut self, entries: &[TimelineEntry], prefix: &str) -> bool {
+        let count = self.events.len();
+        entries.iter().for_each(|entry| self.add(entry, prefix));
+        self.events.len() > count
+    }
+
+    /// Returns whether this is a change.
+    pub(super) fn set_extent(&mut self, has_timeline: bool, floor: u64) -> bool {
+        let before = (self.has_timeline.replace(has_timeline), std::mem::replace(&mut self.floor, floor));
+        before != (self.has_timeline, floor)
+    }
+
     fn add(&mut self, entry: &TimelineEntry, prefix: &str) {
         let Some(lease) = entry.leases.first() else { return };
+        let mut keys = lease.keys.iter().filter(|key| key.starts_with(prefix.as_bytes())).peekable();
+        if keys.peek().is_none() {
+            return;
+        }
         // Events can have the same date, and the clock of a new leader can be behind.
         self.last_position = entry.at_unix_ms.cast_unsigned().max(self.last_position + 1);
-        let keys = lease.keys.iter().filter(|key| key.starts_with(prefix.as_bytes()));
         self.events.push_back(Event {
             lease: lease.id,
             is_late: entry.kind == "late",
@@ -144,84 +140,4 @@ impl State {
             read_at: Instant::now(),
         });
     }
-}
-
-async fn follow(
-    client: Client,
-    prefix: String,
-    state: watch::Sender<State>,
-    must_read: Arc<Notify>,
-    mut news: watch::Receiver<()>,
-    retry_lock: RetryLock,
-) {
-    let mut after = String::new();
-    let mut poll_at = Instant::now();
-    let mut pause = RETRY_PAUSE;
-    let mut is_retry = false;
-    loop {
-        let is_poll = poll_at <= Instant::now();
-        let locked = if is_retry { Some(retry_lock.lock().await) } else { None };
-        let result = Box::pin(read(&client, &prefix, &mut after, is_poll, &state)).await;
-        drop(locked);
-        match result {
-            Err(error) if error.is_transient() => {
-                tracing::debug!(%error, "cannot read the timeline of late leases");
-                pause.wait().await;
-                is_retry = true;
-                continue;
-            }
-            result => state.send_modify(|state| state.has_timeline = Some(result.is_ok())),
-        }
-        is_retry = false;
-        pause.reset();
-        if is_poll {
-            poll_at = Instant::now() + POLL_EVERY;
-        }
-        while timeout_at(poll_at, must_read.notified()).await.is_err() {
-            // While a heartbeat is overdue, the cluster is down or busy, so the news wait.
-            let has_news = client.heartbeat().is_some() && news.borrow_and_update().has_changed();
-            let Some(heartbeat) = client.recent_heartbeat().filter(|_| !has_news) else { break };
-            state.send_modify(|state| state.floor = heartbeat.lateness_lost_until_unix_ms);
-            poll_at = Instant::now() + POLL_EVERY;
-        }
-    }
-}
-
-/// Reads the events that follow `after`, and moves it to the end of the timeline. A poll also reads the floor.
-async fn read(
-    client: &Client,
-    prefix: &str,
-    after: &mut String,
-    is_poll: bool,
-    state: &watch::Sender<State>,
-) -> Result<(), ClientError> {
-    let kinds = KINDS.map(str::to_owned).into();
-    let newest = ListEventsRequest { kinds, ungrouped: true, limit: 1, ..ListEventsRequest::default() };
-    let mut has_more = true;
-    if let Some(heartbeat) = client.heartbeat() {
-        state.send_modify(|state| state.floor = heartbeat.lateness_lost_until_unix_ms);
-    } else if is_poll {
-        // Only a request without a position reports all gaps.
-        let kinds = KINDS.into_iter().chain(OTHER_KINDS).map(str::to_owned).collect();
-        let head = client.list_events(ListEventsRequest { kinds, ..newest.clone() }).await?;
-        let gaps = head.gaps.iter().filter(|gap| gap.kinds.iter().any(|kind| KINDS.contains(&kind.as_str())));
-        let lost = gaps.filter(|gap| matches!(&*gap.cause, "dropped" | "restored"));
-        let floor = lost.map(|gap| gap.until_unix_ms.cast_unsigned()).max().unwrap_or(0);
-        state.send_modify(|state| state.floor = floor);
-        has_more = !head.entries.is_empty() && head.position != *after;
-    }
-    while has_more {
-        let request = ListEventsRequest {
-            key_prefix: prefix.to_owned().into(),
-            after: after.clone(),
-            oldest_first: true,
-            limit: 1000,
-            ..newest.clone()
-        };
-        let page = client.list_events(request).await?;
-        state.send_modify(|state| page.entries.iter().for_each(|entry| state.add(entry, prefix)));
-        has_more = !page.next_page.is_empty();
-        *after = page.position;
-    }
-    Ok(())
 }

@@ -115,7 +115,7 @@ impl<'a> Selector<'a> {
     }
 
     fn matches(&mut self, event: &Event) -> bool {
-        let Filter { name, named_lease, lease: asked, key, key_prefix, .. } = self.filter;
+        let Filter { name, named_lease, lease: asked, key, key_prefix, key_prefixes, .. } = self.filter;
         // As in lists of leases, a hidden lease appears only if the request names it, or the user may read one of its keys.
         if let Some(SeenLease { lease, is_hidden: true }) = &event.lease
             && event.kind.is_of_lease()
@@ -126,6 +126,7 @@ impl<'a> Selector<'a> {
         }
         (key.is_empty() || keys(event).any(|its| its == key))
             && (key_prefix.is_empty() || keys(event).any(|key| key.starts_with(key_prefix)))
+            && key_prefixes.as_ref().is_none_or(|prefixes| keys(event).any(|key| prefixes.cover(key)))
             && (name.is_empty() || self.has_name(event))
     }
 

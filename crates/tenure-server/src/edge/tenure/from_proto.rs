@@ -18,7 +18,7 @@ use super::secret::Secret;
 use crate::edge::random_lease_id;
 
 /// The largest number of leases, IDs or keys in one message.
-const BATCH_MAX: usize = 10_000;
+pub(super) const BATCH_MAX: usize = 10_000;
 /// The longest TTL, grace period and lifetime. The longest TTL of etcd's API is the same.
 const TIME_MAX_MS: u64 = 9_000_000_000_000;
 /// The default for the lease of a cache.

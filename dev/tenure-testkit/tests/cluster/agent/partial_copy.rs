@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tenure_agent::services::{self, node_key_ranges};
 use tenure_client::{Delete, Get, KeyRange, Put};
@@ -25,13 +26,13 @@ async fn put(cluster: &TestCluster, instance: &str) {
         .expect("the cluster works");
 }
 
-/// The services `s0` to `s9` have one instance each. Returns the first agent, which works for the whole cluster, and an ordinary one.
+/// The services `s0` to `s9` have one instance each. Returns the first agent, which has a whole copy, and one with a partial copy.
 async fn start(member_count: usize) -> (TestCluster, TestAgent, TestAgent) {
     let cluster = TestCluster::start(member_count).await;
     for number in 0..10 {
         put(&cluster, &format!("s{number}/1")).await;
     }
-    let first = cluster.agent_with("a", small_copy).await;
+    let first = cluster.agent("a").await;
     let has_joined =
         async || cluster.admin().get(Get::key("/consul/nodes/a")).await.is_ok_and(|found| found.count == 1);
     eventually("the first agent is a node", has_joined).await;
@@ -138,6 +139,16 @@ fn in_an_outage_own_instances_are_answered_even_if_nobody_has_asked_before() {
         cluster.partition("z");
         sleep(15 * SECOND).await;
         assert_eq!(ids(&agent, "web").await, ["own"]);
+        agent.put("/v1/agent/check/fail/service:own", json!(null)).await.ok();
+        sleep(SECOND).await;
+        assert_eq!(ids(&agent, "web").await, ["own"]);
+        for path in [
+            "/v1/health/service/web?passing",
+            "/v1/catalog/service/web?tag=v2",
+            "/api/v1/services/web?tag=v2",
+        ] {
+            assert_eq!(agent.get(path).await.status, 503, "{path}: other agents may have such instances");
+        }
         put(&cluster, "web/other").await;
         cluster.heal("z");
         wait_for_ids(&agent, "web", &["other", "own"]).await;
@@ -223,9 +234,12 @@ fn the_next_agent_takes_over_the_work_for_the_cluster() {
         cluster.kill("a");
         let has_ended = async || agent.get(&format!("/v1/session/info/{session}")).await.json() == json!([]);
         eventually("the session of the dead node ends", has_ended).await;
-        sleep(30 * SECOND).await;
-        assert_eq!(agent.metric("listed_instances").await, 0.0, "it may be the first only for a moment");
-        wait_for_count(&agent, 10).await;
+        sleep(120 * SECOND).await;
+        assert_eq!(
+            agent.metric("listed_instances").await,
+            0.0,
+            "only sessions on external nodes need all services"
+        );
     });
 }
 
@@ -320,5 +334,35 @@ fn a_reconnect_reads_only_the_late_leases_and_notices_those_that_have_recovered(
         sleep(3 * SECOND).await;
         assert!(sent_bytes().await - before < 5000.0, "{}", sent_bytes().await - before);
         assert!(agent.metric("list_age_seconds").await < 6.0);
+    });
+}
+
+#[test]
+fn all_services_share_the_reads_of_the_timeline() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        let other = cluster.agent_with("b", small_copy).await;
+        let paths = Vec::from_iter((0..10).map(|number| format!("/v1/health/service/s{number}")));
+        for number in 0..10 {
+            register(&other, json!({"Name": format!("s{number}")})).await;
+        }
+        for path in &paths[1..] {
+            agent.get(path).await.ok();
+        }
+        sleep(30 * SECOND).await;
+        let reads = r#"grpc_server_msg_received_total{grpc_method="List",grpc_service="tenure.v1.Events"#;
+        let before = total(&cluster, reads).await;
+        cluster.partition("b");
+        sleep(25 * SECOND).await;
+        let count = total(&cluster, reads).await - before;
+        assert!(count < 18.0, "{count} reads, which is two for each service");
+        // These services are followed only after their leases have become late.
+        let later = cluster.agent_with("y", small_copy).await;
+        agent.get(&paths[0]).await.ok();
+        join_all(paths.iter().map(|path| later.get(path))).await;
+        sleep(3 * SECOND).await;
+        for path in &paths {
+            assert_eq!(agent.get(path).await.index(), later.get(path).await.index(), "{path}");
+        }
     });
 }

@@ -28,6 +28,7 @@ fn strangers_in_a_group_do_not_hide_what_most_share() {
             (ListEventsRequest { lease: ids[0].0, ..any() }, 1),
             (ListEventsRequest { key: "/services/web/1".into(), ..any() }, 1),
             (ListEventsRequest { key_prefix: "/services/web/1".into(), ..any() }, 11),
+            (ListEventsRequest { key_prefixes: vec!["x".into(), "/services/web/1".into()], ..any() }, 11),
             (ListEventsRequest { hidden_prefixes: vec!["/services/".into()], ..any() }, 2),
             (ListEventsRequest { age_ms_max: 5000, ..any() }, 0),
             (ListEventsRequest { since_unix_ms: all[0].at_unix_ms, ..any() }, 21),

@@ -285,6 +285,11 @@ impl List {
         !self.diverged.is_empty() && !absences.any(|absence| absence.is_shown)
     }
 
+    /// Whether [`List::lacks_shared_index`] can become true without a further change.
+    pub(crate) fn has_diverged(&self) -> bool {
+        !self.diverged.is_empty()
+    }
+
     pub(crate) fn give_up_shared_index(&mut self) {
         self.diverged.clear();
     }
@@ -305,8 +310,8 @@ impl List {
 
 /// How many instances the cluster lists as healthy.
 fn confirmed_count(listing: Option<&Listing>, missing: &Missing) -> usize {
-    let is_confirmed = |one: &&CheckedInstance| {
-        one.state == State::Healthy && !missing.instances.contains_key(&OwnInstance::of(one))
-    };
-    listing.map_or(0, |listing| listing.instances().filter(is_confirmed).count())
+    let Some(listing) = listing else { return 0 };
+    let is_healthy = |one: &&CheckedInstance| one.state == State::Healthy;
+    let kept = missing.instances.keys().filter_map(|name| listing.get(name));
+    listing.instances().filter(is_healthy).count() - kept.filter(is_healthy).count()
 }

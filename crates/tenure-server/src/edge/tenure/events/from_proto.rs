@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tenure_proto::leases as pb;
 use tenure_proto::limits::TEXT_BYTES_MAX;
-use tenure_replica::input::NamePart;
+use tenure_replica::input::{KeyPrefixes, NamePart};
 use tenure_replica::timeline::{Filter, Kind};
 use tenure_state::ids::LeaseId;
 use tonic::Status;
 
 use super::position::Position;
-use crate::edge::tenure::from_proto::{check_count, invalid, within};
+use crate::edge::tenure::from_proto::{BATCH_MAX, check_count, invalid, within};
 
 const LIMIT_DEFAULT: u32 = 100;
 const LIMIT_MAX: u32 = 1000;
@@ -56,6 +56,7 @@ fn position(field: &str, text: &str) -> Result<Option<Position>, Status> {
 fn filter(request: pb::ListEventsRequest, now_unix_ms: u64) -> Result<Filter, Status> {
     check_count(request.name.len(), "bytes of name", TEXT_BYTES_MAX)?;
     check_count(request.hidden_prefixes.len(), "hidden_prefixes", HIDDEN_PREFIXES_MAX)?;
+    check_count(request.key_prefixes.len(), "prefixes", BATCH_MAX)?;
     let date =
         |field, ms: i64| u64::try_from(ms).map_err(|_| invalid(format!("{field} must not be negative")));
     let or_unlimited = |ms| if ms == 0 { u64::MAX } else { ms };
@@ -71,6 +72,7 @@ fn filter(request: pb::ListEventsRequest, now_unix_ms: u64) -> Result<Filter, St
         lease: LeaseId(request.lease),
         key: request.key,
         key_prefix: request.key_prefix,
+        key_prefixes: (!request.key_prefixes.is_empty()).then(|| KeyPrefixes::new(request.key_prefixes)),
         hidden_prefixes: request.hidden_prefixes,
     })
 }
