@@ -36,6 +36,8 @@ type member struct {
 	// renewals is a connection of its own, so that renewals never wait behind other calls.
 	renewals *link
 	idle     chan *renewalStream
+	// suspected is a stream that may be silent. It is used only if no new one can log in, as after a change of the password.
+	suspected atomic.Pointer[renewalStream]
 	// heartbeatDue is the time at which the next heartbeat is overdue.
 	heartbeatDue atomic.Int64
 
@@ -68,6 +70,9 @@ func (m *member) suspect() {
 	m.link.suspect()
 	m.renewals.suspect()
 	// Behind a proxy, they may all lead to a silent member.
+	if stream := m.idleStream(); stream != nil {
+		m.replaceSuspected(stream)
+	}
 	m.closeIdleStreams()
 }
 

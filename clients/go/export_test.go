@@ -35,3 +35,11 @@ func EntryGroupCount(s *Session, name string) int {
 
 // MoveTo does at once what a client does after about a minute.
 var MoveTo = (*Client).moveTo
+
+// SuspectMember does what any slow or failed call does. It returns false if no stream for renewals was idle.
+func SuspectMember(c *Client) bool {
+	m, _ := c.member()
+	wasIdle := len(m.idle) > 0
+	m.suspect()
+	return wasIdle && len(m.idle) == 0
+}

@@ -160,5 +160,7 @@ func TestANewPasswordEndsWatchesButNoLock(t *testing.T) {
 	ok(t, changeAndPut("secret"))
 	fails(t, changeAndPut("other"), tenure.ErrPermission)
 	awaitRenewal()
+	c.until("the stream of renewals is suspected", func() bool { return tenure.SuspectMember(client) })
+	awaitRenewal()
 	awaitRenewal()
 }

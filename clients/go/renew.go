@@ -306,14 +306,27 @@ type renewalStream struct {
 }
 
 // renew uses an idle stream, or a new one. The server may delay only the first attempt.
-func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest, delay time.Duration) (answer renewal, err error) {
+func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest, delay time.Duration) (renewal, error) {
 	if firstAttemptIn(ctx) == nil {
 		delay = 0
 	}
 	request = proto.CloneOf(request)
 	request.MaxDelayMs = new(uint32(delay.Milliseconds()))
+	idle := m.idleStream()
+	answer, err := m.renewOn(ctx, idle, request)
+	if errors.Is(typed(err), ErrPermission) && ctx.Err() == nil {
+		if stream := m.suspected.Swap(nil); stream != nil {
+			return m.renewOn(ctx, stream, request)
+		}
+	} else if idle == nil && err == nil {
+		m.replaceSuspected(nil)
+	}
+	return answer, err
+}
+
+// renewOn opens a stream if it gets none. A stream that works is idle afterwards.
+func (m *member) renewOn(ctx context.Context, stream *renewalStream, request *tenurepb.KeepAliveRequest) (answer renewal, err error) {
 	var streamCtx context.Context
-	stream := m.idleStream()
 	if stream == nil {
 		stream = &renewalStream{}
 		streamCtx, stream.close = context.WithCancel(m.client.ctx)
@@ -348,6 +361,12 @@ func (m *member) renew(ctx context.Context, request *tenurepb.KeepAliveRequest, 
 		m.closeIdleStreams()
 	}
 	return renewal{response, sent}, err
+}
+
+func (m *member) replaceSuspected(stream *renewalStream) {
+	if old := m.suspected.Swap(stream); old != nil {
+		old.close()
+	}
 }
 
 func (m *member) closeIdleStreams() {
