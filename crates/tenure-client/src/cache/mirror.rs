@@ -282,7 +282,9 @@ impl Mirror {
             let mut first_heartbeat_wait = None;
             if is_start {
                 first_heartbeat_wait = match Box::pin(self.keep_checking_history(start_count > 1)).await {
-                    Ok(Some(member)) if !member.uptime.is_zero() => Some(FIRST_HEARTBEAT_WAIT_MAX),
+                    Ok(Some(member)) if !member.uptime.is_zero() => {
+                        Some(FIRST_HEARTBEAT_WAIT_MAX * self.client.backoff_factor())
+                    }
                     Ok(_) => Some(heartbeat::SILENCE_MAX),
                     Err(error) => return error,
                 };
@@ -370,11 +372,11 @@ impl Mirror {
         loop {
             time::sleep(pause).await;
             // Even if they are late: requests would only add to the load of the member.
-            let until = self.copy.borrow().expects_heartbeats_until;
-            if pause >= heartbeat::SILENCE_MAX && (Moment::now() < until || self.client.is_in_large_fleet()) {
-                if Moment::now().until(until) > FIRST_HEARTBEAT_WAIT_MAX {
-                    self.may_lack_heartbeats.notified().await;
-                }
+            let heartbeat_wait = Moment::now().until(self.copy.borrow().expects_heartbeats_until);
+            if pause >= heartbeat::SILENCE_MAX && !heartbeat_wait.is_zero() {
+                let _ =
+                    time::timeout(heartbeat_wait.saturating_sub(pause), self.may_lack_heartbeats.notified())
+                        .await;
                 continue;
             }
             let reached = self.copy.borrow().revision;

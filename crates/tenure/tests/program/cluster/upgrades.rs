@@ -1,9 +1,17 @@
 //! Upgrades and downgrades, one member at a time, and formats that are held until the upgrade is finished.
 
-use std::{thread::sleep, time::Duration};
+use std::{
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use tenure_client::{Client, Options, Watch};
+use tokio::runtime::Runtime;
 
 use super::{check_version, load::LoadOptions};
-use crate::harness::{Cluster, Endpoints, Process, QUICK, Server, Signal, Version, done, program, wait_for};
+use crate::harness::{
+    Agent, Cluster, Endpoints, Process, QUICK, Server, Signal, Version, done, program, wait_for,
+};
 
 const STEP_PAUSE: Duration = Duration::from_millis(500);
 
@@ -110,6 +118,27 @@ fn a_single_server_and_its_backups_go_back_until_the_upgrade_is_finished() {
     assert_held(&cluster);
     assert!(cluster.done(&FINISH).starts_with("upgrade finished"));
     assert!(cluster.done(&FINISH).starts_with("nothing to finish"));
+}
+
+/// A member of `a24bf995` sends no heartbeats, so the agent must poll it.
+#[test]
+fn an_agent_of_a_large_fleet_stays_current_on_an_old_member() {
+    let old = with_oldest_format(old());
+    let mut cluster = Cluster::start_as(&old, 1, &QUICK);
+    cluster.change(0, &holding());
+    let runtime = Runtime::new().unwrap();
+    let crowd = Client::new([cluster.endpoints()], Options::default()).unwrap();
+    let _watchers = Vec::from_iter((0..40).map(|_| runtime.block_on(crowd.watch(Watch::key("k"))).unwrap()));
+    let agent = Agent::start(&cluster, &[]);
+    let wait_until_confirmed = || {
+        let began = Instant::now();
+        wait_for("the list is confirmed", || {
+            began.elapsed().as_secs_f64() > agent.metric("list_age_seconds")
+        });
+    };
+    wait_until_confirmed();
+    cluster.change(0, &old);
+    wait_until_confirmed();
 }
 
 #[test]

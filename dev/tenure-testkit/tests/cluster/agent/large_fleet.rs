@@ -3,14 +3,14 @@
 use futures_util::future::join_all;
 use tenure_client::{Options, Watch};
 use tenure_testkit::{TestAgent, TestCluster, eventually_within, simulate};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{SECOND, all_are, ids, keys, register, with_ttl};
 
 const AGENT_COUNT: usize = 9;
 
-/// The agents then wait for up to 3 s after a failover, and 12 s after a restart.
-const STREAMS_PER_MEMBER: usize = 400;
+/// The agents then have their longest waits and time limits.
+const STREAMS_PER_MEMBER: usize = 800;
 
 async fn start() -> (TestCluster, Vec<TestAgent>) {
     let cluster = TestCluster::start(3).await;
@@ -55,6 +55,27 @@ fn after_a_failover_only_the_agents_of_the_failed_member_connect_again() {
         assert!(count <= (2 * AGENT_COUNT) as f64, "{count}");
         assert!(all_are(&cluster, "healthy").await);
     });
+}
+
+/// V6
+#[test]
+fn agents_catch_up_within_15_s_if_a_member_hangs() {
+    for is_leader in [false, true] {
+        simulate(async move || {
+            let (cluster, agents) = start().await;
+            let member = if is_leader { cluster.leader().await } else { cluster.followers().await[0] };
+            in_crowd(&cluster, || cluster.pause(member)).await;
+            let began = Instant::now();
+            let are_current = async || {
+                let ages = join_all(agents.iter().map(|agent| agent.metric("list_age_seconds"))).await;
+                ages.iter().all(|age| *age < began.elapsed().as_secs_f64())
+            };
+            eventually_within(15 * SECOND, "all agents are current", are_current).await;
+            for agent in &agents {
+                assert_eq!(ids(agent, "web?passing").await.len(), AGENT_COUNT);
+            }
+        });
+    }
 }
 
 #[test]
