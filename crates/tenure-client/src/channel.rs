@@ -499,7 +499,7 @@ impl Client {
         let mut slot = self.slot();
         if slot.current.as_ref().is_some_and(|current| Arc::ptr_eq(&current.connection, &link.connection)) {
             slot.current = None;
-            slot.next = (link.connection.index + 1) % self.shared.endpoints.len();
+            slot.next = slot.after(link.connection.index, self.shared.endpoints.len());
         }
     }
 

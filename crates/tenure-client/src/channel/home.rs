@@ -1,6 +1,8 @@
 //! Spreads clients over the members. Each client picks a random endpoint as its *home*. While it renews leases or watches keys, it looks
 //! about once a minute whether it is there, and moves if it is not. So clients also spread again after a member has restarted.
 //!
+//! If its home fails, it tries the other endpoints in a random order of its own, so that the remaining members share the clients evenly.
+//!
 //! A new client starts with its first endpoint, so commands and short programs use the member that their user has named first.
 
 use std::{
@@ -9,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use rand::seq::SliceRandom;
 use tenure_proto::leases::{ListRequest, leases_client::LeasesClient};
 use tokio::time::{self, Instant};
 
@@ -25,7 +28,10 @@ const MOVE_PAUSE: Range<Duration> = Duration::from_secs(30)..Duration::from_secs
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Home {
-    index: usize,
+    /// All endpoints. The first one is the home.
+    order: Vec<usize>,
+    /// Whether the client has left the order that its user has given.
+    has_spread: bool,
     move_at: Instant,
     /// The connection on which the client has last arrived there.
     connection: Weak<Connection>,
@@ -34,11 +40,32 @@ pub(super) struct Home {
 impl Home {
     /// `None` if the client stays wherever it is.
     pub(super) fn choose(endpoint_count: usize) -> Option<Home> {
-        (endpoint_count > 1 && environment::allows_spreading()).then(|| Home {
-            index: rand::random_range(0..endpoint_count),
-            move_at: Instant::now() + rand::random_range(MOVE_PAUSE),
-            connection: Weak::new(),
+        (endpoint_count > 1 && environment::allows_spreading()).then(|| {
+            let mut order = Vec::from_iter(0..endpoint_count);
+            order.shuffle(&mut rand::rng());
+            let move_at = Instant::now() + rand::random_range(MOVE_PAUSE);
+            Home { order, has_spread: false, move_at, connection: Weak::new() }
         })
+    }
+
+    fn index(&self) -> usize {
+        self.order[0]
+    }
+
+    fn arrive(&mut self, link: &Link) {
+        self.has_spread = true;
+        self.connection = Arc::downgrade(&link.connection);
+    }
+}
+
+impl Slot {
+    /// The endpoint to try after this one. Successive calls pass all endpoints.
+    pub(super) fn after(&self, index: usize, endpoint_count: usize) -> usize {
+        let Some(Home { order, has_spread: true, .. }) = &self.home else {
+            return (index + 1) % endpoint_count;
+        };
+        let place = order.iter().position(|one| *one == index).expect("it has all endpoints");
+        order[(place + 1) % endpoint_count]
     }
 }
 
@@ -47,8 +74,9 @@ impl Client {
     #[doc(hidden)]
     pub fn start_at_home(&self) {
         let slot = &mut *self.slot();
-        if let Some(home) = &slot.home {
-            slot.next = home.index;
+        if let Some(home) = &mut slot.home {
+            home.has_spread = true;
+            slot.next = home.index();
         }
     }
 
@@ -58,13 +86,13 @@ impl Client {
         let Slot { current: Some(current), home: Some(home), .. } = &mut *self.slot() else { return false };
         if home.move_at <= Instant::now() {
             home.move_at = Instant::now() + rand::random_range(MOVE_PAUSE);
-            if current.connection.index == home.index {
-                home.connection = Arc::downgrade(&current.connection);
+            if current.connection.index == home.index() {
+                home.arrive(current);
             } else {
-                tokio::spawn(self.clone().move_home(current.clone(), home.index));
+                tokio::spawn(self.clone().move_home(current.clone(), home.index()));
             }
         }
-        home.connection.as_ptr() == Arc::as_ptr(&current.connection) && link.connection.index != home.index
+        home.connection.as_ptr() == Arc::as_ptr(&current.connection) && link.connection.index != home.index()
     }
 
     async fn move_home(self, current: Link, index: usize) {
@@ -76,7 +104,7 @@ impl Client {
         if own == other {
             log!(debug, endpoint = link.endpoint, "moving to another member, to spread the clients");
             let slot = &mut *self.slot();
-            slot.home.as_mut().expect("it never changes").connection = Arc::downgrade(&link.connection);
+            slot.home.as_mut().expect("it never changes").arrive(&link);
             slot.current = Some(link);
         }
     }

@@ -9,10 +9,14 @@ use tokio::time::sleep;
 const CLIENT_COUNT: usize = 30;
 const MOVE_TIME_MAX: Duration = Duration::from_secs(100);
 
+async fn watcher_count(cluster: &TestCluster, member: &str) -> f64 {
+    cluster.metric(member, "etcd_debugging_mvcc_watcher_total ").await
+}
+
 async fn watcher_counts(cluster: &TestCluster) -> Vec<f64> {
     let mut counts = Vec::new();
     for member in cluster.members() {
-        counts.push(cluster.metric(member, "etcd_debugging_mvcc_watcher_total ").await);
+        counts.push(watcher_count(cluster, member).await);
     }
     counts
 }
@@ -46,6 +50,26 @@ fn clients_move_to_random_members_and_lose_nothing() {
             reader.await.unwrap();
         }
         assert!(sessions.iter().all(|session| !session.remaining().is_zero()));
+    });
+}
+
+#[test]
+fn the_other_members_share_the_clients_of_a_failed_one() {
+    simulate(async || {
+        let cluster = TestCluster::start(3).await;
+        for _ in 0..3 * CLIENT_COUNT {
+            let mut watcher = cluster.client("a").watch(Watch::key("k")).await.unwrap();
+            tokio::spawn(async move { while watcher.next().await.is_ok() {} });
+        }
+        sleep(MOVE_TIME_MAX).await;
+        let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+        let counts =
+            async || [watcher_count(&cluster, leader).await, watcher_count(&cluster, followers[0]).await];
+        let before = counts().await;
+        cluster.kill(followers[1]);
+        sleep(Duration::from_secs(5)).await;
+        let after = counts().await;
+        assert!(after[0] >= before[0] + 5.0 && after[1] >= before[1] + 5.0, "{before:?} {after:?}");
     });
 }
 
