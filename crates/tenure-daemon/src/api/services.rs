@@ -13,7 +13,7 @@ use tenure_reports::view;
 use self::{row::Row, selection::Selection};
 use super::{expected_lease, removals, with_age};
 use crate::{
-    copies::catalog::{List, Scope},
+    copies::catalog::{Catalog, List, Scope},
     http::{
         call::{Call, Response, json},
         events::{self, Event},
@@ -57,6 +57,7 @@ async fn instances_with_since(call: &Call, selection: Selection, has_checks: boo
         async move {
             agent.catalog.age(Some(&name)).await?;
             let found = selection.instances(&agent.catalog.list(), &name, &paging).map(Instance::clone);
+            let found = unless_unknown(&agent.catalog, Some(&name), found)?;
             let mut rows: Vec<_> =
                 found.rows.iter().map(|one| Row::new(&agent.catalog.list(), one, has_checks)).collect();
             row::add_since(&agent.client, &found.rows, &mut rows).await?;
@@ -76,25 +77,36 @@ async fn respond<T: Serialize>(
     let catalog = Arc::clone(&call.agent.catalog);
     let age = catalog.ask(service).await?;
     let first = page(&catalog.list(), &paging);
-    if first.rows.is_empty() {
-        catalog.require_copy(service)?;
-    }
+    let first = unless_unknown(&catalog, service, first)?;
     if !events::is_wanted(call) {
         return Ok(with_age(first.respond(), age));
     }
     let mut subscription = catalog.subscribe(service.map_or(Scope::Everything, Scope::service));
     subscription.index.mark_changed();
-    let read = move || Event::new(&page(&catalog.list(), &paging).rows);
+    let service = service.map(str::to_owned);
+    let read = move || {
+        let next = page(&catalog.list(), &paging);
+        unless_unknown(&catalog, service.as_deref(), next).map(|next| Event::new(&next.rows))
+    };
     let pages = stream::unfold((subscription, read, None), async |(mut subscription, read, sent)| {
         loop {
             subscription.index.changed().await.ok()?;
-            let event = read();
+            // The caller gets the reason when it reconnects.
+            let event = read().ok()?;
             if sent.as_ref() != Some(&event) {
                 return Some((Ok(event.clone()), (subscription, read, Some(event))));
             }
         }
     });
     Ok(with_age(events::respond(call, pages)?, age))
+}
+
+/// Refuses an empty page if the agent does not know all instances.
+fn unless_unknown<T>(catalog: &Catalog, service: Option<&str>, page: Page<T>) -> Result<Page<T>> {
+    if page.rows.is_empty() {
+        catalog.require_copy(service)?;
+    }
+    Ok(page)
 }
 
 pub(crate) async fn deregister(call: Call) -> Result<Response> {

@@ -246,15 +246,19 @@ impl Zone {
                     continue;
                 }
             }
+            let selection =
+                self.derived().select(&self.agent.catalog.list(), &reading, &self.agent.nodes.members());
+            let has_instances = selection.is_some();
+            if let Some(Selection { targets, is_parent, .. }) = selection
+                && (is_parent || !targets.endpoints.is_empty())
+            {
+                return Found::Name { targets, may_be_alias: !reading.is_for_srv };
+            }
             if self.agent.catalog.require_copy(Some(reading.service)).is_err() {
                 otherwise = Found::Unknown;
             }
-            match self.derived().select(&self.agent.catalog.list(), &reading, &self.agent.nodes.members()) {
-                None => {}
-                Some(Selection { targets, is_parent, .. }) if is_parent || !targets.endpoints.is_empty() => {
-                    return Found::Name { targets, may_be_alias: !reading.is_for_srv };
-                }
-                Some(_) => break,
+            if has_instances {
+                break;
             }
         }
         if !matches!(otherwise, Found::Unknown)

@@ -110,6 +110,12 @@ impl Events {
         .await
     }
 
+    /// Waits until the stream ends, and returns the rest of it.
+    pub async fn rest(self) -> String {
+        let rest = in_time("the stream ends", self.body.collect()).await.expect("the stream ends cleanly");
+        String::from_utf8([self.unread, rest.to_bytes().into()].concat()).expect("events are text")
+    }
+
     async fn line(&mut self) -> Vec<u8> {
         loop {
             if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {

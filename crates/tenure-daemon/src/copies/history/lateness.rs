@@ -22,6 +22,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(15);
 /// An event waits this long for the copy. The timeline may lack the event that reversed it.
 const HOLD_MAX: Duration = Duration::from_secs(30);
 
+/// How far the clock of a new leader can be behind, so that the positions of a service still grow.
+const CLOCK_STEP_MAX_MS: u64 = 3_600_000;
+
 pub(super) struct Lateness {
     state: watch::Sender<State>,
     /// The timeline is read for this copy as long as this exists.
@@ -36,13 +39,16 @@ pub(super) struct State {
     /// The events that were not taken yet, the oldest first. [`HOLD_MAX`] limits them.
     events: VecDeque<Event>,
     last_position: u64,
+    /// Events of other services do not count for these, because a partial copy does not get them.
+    last_by_service: BTreeMap<String, u64>,
     floor: u64,
 }
 
 struct Event {
     lease: i64,
     is_late: bool,
-    services: Vec<String>,
+    /// With the position of the event in each.
+    services: Vec<(String, u64)>,
     position: u64,
     read_at: Instant,
 }
@@ -100,7 +106,8 @@ impl Lateness {
                         && event.read_at.elapsed() < HOLD_MAX
             };
             for event in events.drain(..events.iter().position(is_ahead).unwrap_or(events.len())) {
-                event.services.iter().for_each(|service| found.add(Some(service), event.position));
+                found.add(None, event.position);
+                event.services.iter().for_each(|(service, position)| found.add(Some(service), *position));
             }
             events.shrink_to_fit();
             found.floor = *floor;
@@ -115,6 +122,7 @@ impl State {
     pub(super) fn add_all(&mut self, entries: &[TimelineEntry], prefix: &str) -> bool {
         let count = self.events.len();
         entries.iter().for_each(|entry| self.add(entry, prefix));
+        self.last_by_service.retain(|_, last| *last + CLOCK_STEP_MAX_MS > self.last_position);
         self.events.len() > count
     }
 
@@ -131,12 +139,19 @@ impl State {
             return;
         }
         // Events can have the same date, and the clock of a new leader can be behind.
-        self.last_position = entry.at_unix_ms.cast_unsigned().max(self.last_position + 1);
+        let advance = |last: &mut u64| {
+            *last = entry.at_unix_ms.cast_unsigned().max(*last + 1);
+            *last
+        };
+        let services =
+            BTreeSet::from_iter(keys.filter_map(|key| service_of(key))).into_iter().map(str::to_owned);
+        let services =
+            services.map(|name| (name.clone(), advance(self.last_by_service.entry(name).or_default())));
         self.events.push_back(Event {
             lease: lease.id,
             is_late: entry.kind == "late",
-            services: keys.filter_map(|key| service_of(key)).map(str::to_owned).collect(),
-            position: self.last_position,
+            services: services.collect(),
+            position: advance(&mut self.last_position),
             read_at: Instant::now(),
         });
     }

@@ -26,6 +26,7 @@ const OTHER_KINDS: [&str; 5] =
     ["override_set", "override_ended", "job_failed", "lock_broken", "leader_changed"];
 
 pub(crate) struct Timeline {
+    /// It has at most one entry for each copy that starts, and the agent limits the number of its copies.
     newcomers: mpsc::UnboundedSender<Subscriber>,
     must_read: Arc<Notify>,
     _task: JoinSet<()>,

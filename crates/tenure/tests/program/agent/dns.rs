@@ -592,7 +592,9 @@ fn an_agent_without_a_copy_denies_no_name() {
     server.kill();
     let agent = Agent::launch(&server, &["--address=10.0.0.7"]);
     assert_eq!(summary(&ask(&agent, "a.node.consul", A)), "NoError @ 10.0.0.7");
-    for name in ["web.service.consul", "b.node.consul"] {
+    register(&agent, json!({"Name": "db", "Tags": ["v1"]}));
+    assert_eq!(summary(&ask(&agent, "v1.db.service.consul", A)), "NoError @ 10.0.0.7");
+    for name in ["web.service.consul", "v2.db.service.consul", "b.node.consul"] {
         assert_eq!(ask(&agent, name, A).metadata.response_code, ServFail, "{name}");
     }
 }

@@ -131,6 +131,21 @@ fn in_an_outage_idle_services_are_answered_and_unknown_ones_fail() {
 }
 
 #[test]
+fn in_an_outage_a_stream_of_own_instances_ends_instead_of_becoming_empty() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        register(&agent, with_ttl("own")).await;
+        cluster.partition("z");
+        sleep(15 * SECOND).await;
+        let mut events = agent.events("/api/v1/services/web").await;
+        assert_eq!(events.event().await[0]["id"], "own@z");
+        agent.put("/v1/agent/service/deregister/own", json!(null)).await.ok();
+        let rest = events.rest().await;
+        assert!(!rest.contains("data:"), "{rest}");
+    });
+}
+
+#[test]
 fn in_an_outage_own_instances_are_answered_even_if_nobody_has_asked_before() {
     simulate(async || {
         let (cluster, _first, agent) = start(1).await;
@@ -146,6 +161,7 @@ fn in_an_outage_own_instances_are_answered_even_if_nobody_has_asked_before() {
             "/v1/health/service/web?passing",
             "/v1/catalog/service/web?tag=v2",
             "/api/v1/services/web?tag=v2",
+            "/api/v1/services/web?tag=v2&since",
         ] {
             assert_eq!(agent.get(path).await.status, 503, "{path}: other agents may have such instances");
         }
@@ -340,7 +356,7 @@ fn a_reconnect_reads_only_the_late_leases_and_notices_those_that_have_recovered(
 #[test]
 fn all_services_share_the_reads_of_the_timeline() {
     simulate(async || {
-        let (cluster, _first, agent) = start(1).await;
+        let (cluster, whole, agent) = start(1).await;
         let other = cluster.agent_with("b", small_copy).await;
         let paths = Vec::from_iter((0..10).map(|number| format!("/v1/health/service/s{number}")));
         for number in 0..10 {
@@ -362,7 +378,9 @@ fn all_services_share_the_reads_of_the_timeline() {
         join_all(paths.iter().map(|path| later.get(path))).await;
         sleep(3 * SECOND).await;
         for path in &paths {
-            assert_eq!(agent.get(path).await.index(), later.get(path).await.index(), "{path}");
+            let indexes =
+                join_all([&whole, &agent, &later].map(async |one| one.get(path).await.index())).await;
+            assert_eq!(indexes, [indexes[0]; 3], "{path}");
         }
     });
 }
