@@ -124,7 +124,10 @@ impl Position for LeasePosition {
 
     fn handle_response(&mut self, answer: WatchResponse) -> Result<(), ClientError> {
         let WatchResponse { leases, position, history_lost, .. } = answer;
-        self.request.after = position;
+        // A watch of late leases has no history, and the server would refuse the position.
+        if self.request.late_key_prefixes.is_empty() {
+            self.request.after = position;
+        }
         self.has_begun = true;
         let reconnected = mem::take(&mut self.reconnected);
         self.ready.push_back(LeaseChanges { leases, position, history_lost, reconnected });

@@ -327,6 +327,23 @@ fn a_reconnect_checks_all_services_with_a_few_requests() {
 }
 
 #[test]
+fn a_reconnect_resumes_the_watch_of_late_leases_at_the_first_attempt() {
+    simulate(async || {
+        let (cluster, first, agent) = start(1).await;
+        // Its leases end, so that watches of leases have a position.
+        register(&first, with_ttl("1")).await;
+        first.put("/v1/agent/leave", json!(null)).await.ok();
+        ids(&agent, "s1").await;
+        sleep(30 * SECOND).await;
+        let watches = r#"grpc_server_started_total{grpc_method="Watch",grpc_service="tenure.v1.Leases"#;
+        let before = total(&cluster, watches).await;
+        cluster.disconnect("z");
+        sleep(10 * SECOND).await;
+        assert_eq!(total(&cluster, watches).await - before, 1.0);
+    });
+}
+
+#[test]
 fn a_reconnect_reads_only_the_late_leases_and_notices_those_that_have_recovered() {
     simulate(async || {
         let (cluster, _first, agent) = start(1).await;
