@@ -26,8 +26,9 @@ pub struct Heartbeat {
     pub compact_revision: i64,
     /// The timeline may lack the events `late` and `recovered` up to this date.
     pub lateness_lost_until_unix_ms: u64,
-    /// How many streams the member has.
+    /// The most streams that a member has had lately. After a restart, the current number would hide the size of the fleet.
     pub(super) stream_count: u32,
+    counted_at: Instant,
     /// No gRPC proxy was in between.
     pub(super) is_direct: bool,
     received_at: Instant,
@@ -86,11 +87,17 @@ impl Client {
         self.shared.timeout_backoff.note_answer();
         let received_at = Instant::now();
         *link.connection.heartbeat_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(received_at);
+        let peak = self
+            .recent_heartbeat()
+            .filter(|last| last.stream_count > stream_count && last.counted_at.elapsed() < RECENT_MAX);
+        let (stream_count, counted_at) =
+            peak.map_or((stream_count, received_at), |peak| (peak.stream_count, peak.counted_at));
         let heartbeat = Heartbeat {
             raft_term,
             compact_revision,
             lateness_lost_until_unix_ms,
             stream_count,
+            counted_at,
             is_direct,
             received_at,
         };

@@ -88,7 +88,7 @@ impl Client {
             home.move_at = Instant::now() + rand::random_range(MOVE_PAUSE);
             if current.connection.index == home.index() {
                 home.arrive(current);
-            } else {
+            } else if !self.shared.timeout_backoff.is_recovering() {
                 tokio::spawn(self.clone().move_home(current.clone(), home.index()));
             }
         }

@@ -288,7 +288,9 @@ impl<P: Position> ResumableStream<P> {
             if !pause.is_zero() {
                 time::sleep(pause).await;
             }
-            staggered.await?;
+            if staggered.await? {
+                client.note_outage();
+            }
             let link = client.link().await?;
             let activity = Arc::<Activity>::default();
             let attempt = || Stream::<P>::open(&client, &link, request.clone(), &activity, &accepted_by);

@@ -99,25 +99,27 @@ impl Stagger {
         self.hurry.notify_waiters();
     }
 
-    /// Returns when the stream may reconnect. `uptime` asks the next member. If that has restarted too, the pause is longer.
-    pub(super) fn pause<F>(&self, uptime: F) -> impl Future<Output = Result<(), ClientError>> + use<F>
+    /// Returns when the stream may reconnect. `uptime` asks the next member. If that has restarted too, the pause is longer,
+    /// and the result is true.
+    pub(super) fn pause<F>(&self, uptime: F) -> impl Future<Output = Result<bool, ClientError>> + use<F>
     where
         F: Future<Output = Result<Option<Duration>, ClientError>>,
     {
         let hurried = Arc::clone(&self.hurry).notified_owned();
         let plan = self.plan;
         async move {
-            let Some(Plan { broken_at, resume_at, restart_pause, .. }) = plan else { return Ok(()) };
+            let Some(Plan { broken_at, resume_at, restart_pause, .. }) = plan else { return Ok(false) };
             let wait = async {
                 time::sleep_until(resume_at).await;
-                if let Some(uptime) = uptime.await?.filter(|uptime| *uptime < broken_at.elapsed()) {
+                let uptime = uptime.await?.filter(|uptime| *uptime < broken_at.elapsed());
+                if let Some(uptime) = uptime {
                     time::sleep(restart_pause.saturating_sub(uptime)).await;
                 }
-                Ok(())
+                Ok(uptime.is_some())
             };
             tokio::select! {
                 biased;
-                () = hurried => Ok(()),
+                () = hurried => Ok(false),
                 waited = wait => waited,
             }
         }

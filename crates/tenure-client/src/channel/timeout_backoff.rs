@@ -5,9 +5,14 @@
 //! outage, all its agents connect at once. It also has longer limits from the start, except for renewals.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicU32, Ordering},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU32, Ordering},
+    },
     time::Duration,
 };
+
+use tokio::time::Instant;
 
 use super::Client;
 
@@ -19,11 +24,15 @@ const COUNT_MAX: u32 = 2 * STEPS_MAX * CONNECTIONS_PER_STEP;
 /// In a large fleet, the limits grow by their usual length for each such part of [`Client::stagger_time`].
 const STAGGER_TIME_PER_STEP: Duration = Duration::from_secs(2);
 
+/// After an outage, the limits of a large fleet stay long for this time. The first answers do not show that all agents have resumed.
+const RECOVERY_TIME: Duration = Duration::from_secs(60);
+
 #[derive(Debug, Default)]
 pub(super) struct TimeoutBackoff {
     is_on: AtomicBool,
     /// The connections that were opened lately. Each answer halves it.
     connection_count: AtomicU32,
+    outage_at: Mutex<Option<Instant>>,
 }
 
 impl TimeoutBackoff {
@@ -44,9 +53,17 @@ impl TimeoutBackoff {
 
     /// The check of a new connection does not count.
     pub(super) fn note_answer(&self) {
-        if self.connection_count.load(Ordering::Relaxed) > 0 {
+        if self.connection_count.load(Ordering::Relaxed) > 0 && !self.is_recovering() {
             self.connection_count.update(Ordering::Relaxed, Ordering::Relaxed, |count| count / 2);
         }
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        self.outage_at().is_some_and(|at| at.elapsed() < RECOVERY_TIME)
+    }
+
+    fn outage_at(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.outage_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -88,10 +105,14 @@ impl Client {
         }
     }
 
-    /// No member has answered.
+    /// No member has answered, or the members have restarted.
     pub(super) fn note_outage(&self) {
+        let backoff = &self.shared.timeout_backoff;
         if self.is_in_large_fleet() {
-            self.shared.timeout_backoff.connection_count.store(COUNT_MAX, Ordering::Relaxed);
+            backoff.connection_count.store(COUNT_MAX, Ordering::Relaxed);
+        }
+        if self.has_fleet_limits() {
+            *backoff.outage_at() = Some(Instant::now());
         }
     }
 

@@ -11,7 +11,7 @@ use tenure_agent::services::{
     node::{NODES, key, record_key},
 };
 use tenure_client::{
-    Get, SharedWatcher, Txn, Update, Watch,
+    Get, RetryPause, SharedWatcher, Txn, Update, Watch,
     etcdserverpb::range_request::{SortOrder, SortTarget},
     kv::records,
     mvccpb::{Event, KeyValue, event::EventType},
@@ -40,6 +40,8 @@ const DROP_EVERY: Duration = Duration::from_secs(600);
 
 /// Callers can ask for any name. So nodes are also dropped after this many were added.
 const ADDED_MAX: usize = 10_000;
+
+const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
 
 pub(super) struct PartialCopy {
     watcher: SharedWatcher,
@@ -186,7 +188,8 @@ impl Nodes {
         }
         copy.start_count = update.start_count;
         // This fails if the cluster's data was replaced, and its revision has gone back.
-        self.read_keys(&[self.local.node.name.clone()].into(), copy.revision).await.map(drop)
+        let own = [self.local.node.name.clone()].into();
+        retried(|| self.read_keys(&own, copy.revision)).await.map(drop)
     }
 
     async fn apply(&self, events: Vec<Event>, revision: i64, copy: &mut PartialCopy) -> Result<()> {
@@ -201,9 +204,10 @@ impl Nodes {
 
         let names = BTreeSet::from_iter(keys.filter_map(|one| name_of(&one.key)).map(str::to_owned));
         let has_other_first = names.first().is_some_and(|name| self.roster().is_among_first(name));
-        let first = if has_other_first { self.first_names(revision).await? } else { BTreeSet::new() };
+        let first =
+            if has_other_first { retried(|| self.first_names(revision)).await? } else { BTreeSet::new() };
         let new = BTreeSet::from_iter(first.into_iter().filter(|name| !self.roster().is_selected(name)));
-        let new_keys = self.read_keys(&new, revision).await?;
+        let new_keys = retried(|| self.read_keys(&new, revision)).await?;
         for event in &events {
             if let Some(stored) = &event.kv {
                 self.roster().set(&stored.key, (event.r#type() == EventType::Put).then_some(stored));
@@ -275,7 +279,7 @@ impl Nodes {
 
     async fn first_names(&self, revision: i64) -> Result<BTreeSet<String>> {
         let first = Get::prefix(NODES).limit(FIRST_COUNT as i64).keys_only().revision(revision);
-        let first = self.client.get(first).await?.kvs;
+        let first = self.client.in_background().get(first).await?.kvs;
         Ok(first.iter().filter_map(|one| name_of(&one.key)).map(str::to_owned).collect())
     }
 
@@ -286,10 +290,21 @@ impl Nodes {
             let of_records = names.iter().filter(|_| has_records).map(|name| record_key(name));
             let keys = Vec::from_iter(names.iter().map(|name| key(name)).chain(of_records));
             let reads = keys.iter().map(|key| Get::key(key.clone()).revision(revision));
-            let response = self.client.txn(reads.fold(Txn::new(), Txn::then)).await?;
+            let response = self.client.in_background().txn(reads.fold(Txn::new(), Txn::then)).await?;
             found.extend((0..keys.len()).flat_map(|at| records(&response, at)).cloned());
         }
         Ok(found)
+    }
+}
+
+/// Repeats a read until a member answers. A slow member is no reason to read a new copy.
+async fn retried<T, F: Future<Output = Result<T>>>(read: impl Fn() -> F) -> Result<T> {
+    let mut pause = RETRY_PAUSE;
+    loop {
+        match read().await {
+            Err(problem) if problem.is_unavailable() => pause.wait().await,
+            result => return result,
+        }
     }
 }
 
