@@ -14,6 +14,7 @@ TENURE_BIN chooses the program. The default is the release build.
 
 import base64
 import contextlib
+import itertools
 import json
 import os
 import resource
@@ -31,7 +32,8 @@ from typing import Any
 
 TENURE = os.environ.get("TENURE_BIN", str(Path(__file__).parent.parent / "target/release/tenure"))
 MEMBERS = range(3)
-ENDPOINTS = ",".join(f"127.0.0.1:{20000 + member}" for member in MEMBERS)
+# Each process of clients uses another one. Above about 14,000 connections to one address and port, Linux searches long for a source port.
+ADDRESSES = [f"127.0.0.{number}" for number in range(1, 21)]
 OWN_COUNT, USED_COUNT = 17, 20
 # During a failover, a client can have three connections, and the hard limit of open files can be as low as 20,000.
 CLIENTS_PER_PROCESS = 6000
@@ -55,6 +57,10 @@ class Processes(contextlib.ExitStack):
         return process
 
 
+def endpoints(address: str = ADDRESSES[0]) -> str:
+    return ",".join(f"{address}:{20000 + member}" for member in MEMBERS)
+
+
 def call(port: int, path: str, body: object = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
     return json.load(OPENER.open(f"http://127.0.0.1:{port}{path}", data, timeout=30))
@@ -72,8 +78,9 @@ def wait_until(is_done: Callable[[], object]) -> None:
 
 def start_member(processes: Processes, member: int) -> Process:
     peers = [f"http://127.0.0.1:{20010 + one}" for one in MEMBERS]
+    urls = ",".join(f"http://{address}:{20000 + member}" for address in ADDRESSES)
     return processes.start(
-        f"m{member}", TENURE, "serve", f"--name=m{member}", f"--listen-client-urls=http://127.0.0.1:{20000 + member}",
+        f"m{member}", TENURE, "serve", f"--name=m{member}", f"--listen-client-urls={urls}",
         f"--listen-peer-urls={peers[member]}", f"--initial-advertise-peer-urls={peers[member]}",
         "--initial-cluster=" + ",".join(f"m{one}={peers[one]}" for one in MEMBERS),
     )
@@ -89,7 +96,7 @@ def bench(arguments: list[str]) -> int:
     with Processes() as processes:
         members = start_members(processes)
         faults = {b"stop one member": kill_leader, b"restart all members": restart_all}
-        command = [TENURE, "bench", "fleet", f"--endpoints={ENDPOINTS}", "--keep", *arguments]
+        command = [TENURE, "bench", "fleet", f"--endpoints={endpoints()}", "--keep", *arguments]
         # The benchmark shows its phases only on a terminal.
         screen, terminal = os.openpty()
         with subprocess.Popen(command, stderr=terminal) as run, contextlib.suppress(OSError):
@@ -113,10 +120,13 @@ def hold_clients(count: int, ttl_s: int) -> int:
     with Processes() as processes:
         members = start_members(processes)
         before_mib = memory_mib(members, "RssAnon")
-        command = [TENURE, "bench", "clients", f"--endpoints={ENDPOINTS}", "--library", "--keep", "--goal=lost<=0"]
+        command = [TENURE, "bench", "clients", "--library", "--keep", "--goal=lost<=0"]
         command += [f"--ttl={ttl_s}s", f"--duration={4 * ttl_s // 3}s"]
         counts = [min(CLIENTS_PER_PROCESS, count - first) for first in range(0, count, CLIENTS_PER_PROCESS)]
-        runs = [processes.start(f"c{number}", *command, f"--clients={one}") for number, one in enumerate(counts)]
+        runs = [
+            processes.start(f"c{number}", *command, f"--clients={one}", f"--endpoints={endpoints(address)}")
+            for number, (one, address) in enumerate(zip(counts, itertools.cycle(ADDRESSES)))
+        ]
         wait_until(have_all_leases)
         time.sleep(ttl_s / 3)
         print(f"members, % of a core: {100 * cpu_share(members, ttl_s / 3):.0f}")
@@ -220,7 +230,7 @@ def run_agents(processes: Processes, count: int, command: Callable[[int, Path], 
 def real_tenure(count: int, instance_count: int, seconds: float) -> None:
     def command(agent: int, file: Path) -> list[object]:
         return [
-            TENURE, "agent", f"--endpoints={ENDPOINTS}", f"--node=a{agent:03}", f"--state-dir=a{agent}",
+            TENURE, "agent", f"--endpoints={endpoints()}", f"--node=a{agent:03}", f"--state-dir=a{agent}",
             f"--listen={21000 + agent}", "--dns=off", "--services", file,
         ]
 
