@@ -12,6 +12,7 @@ tenure bench revoke "${few[@]}" # shape
 tenure bench keepalive "${few[@]}" --leases 2 --streams 1 # shape
 tenure bench lock "${few[@]}" --waiters 2 # shape
 tenure bench clients --clients 1 --ttl 3s --duration 2s # shape
+tenure bench fleet --agents 1 --services 2 --instances 4 --own-instances 1 --duration 1s # new
 tenure bench hold --leases 2 --ttl 3s --duration 2s --streams 1 # shape
 tenure bench expire --leases 2 --ttl 3s --streams 1 # shape
 # No goal may depend on the machine's speed. This waiting shell uses no CPU time, so that goal is always missed as not measured.

@@ -115,7 +115,13 @@ impl Context {
         let services =
             Services::with_group(client.clone(), group).supervise_checks(settings.supervisor.clone());
         let local = Arc::new(Local::new(&client, services.clone(), &settings, state_dir).await?);
-        let catalog = Arc::new(Catalog::new(services.clone(), Arc::clone(&local), settings.whole_copy_max));
+        let leader_poll = Arc::new(LeaderPoll::new(client.in_background()));
+        let catalog = Arc::new(Catalog::new(
+            services.clone(),
+            Arc::clone(&local),
+            Arc::clone(&leader_poll),
+            settings.whole_copy_max,
+        ));
         let status_client = client.with_request_timeout(STATUS_TIME_MAX);
         let member_connections = Arc::default();
         let checker = Checker::new(
@@ -137,7 +143,7 @@ impl Context {
             services,
             sets: Sets::new(client.clone()),
             changes: Changes::new(client.clone()),
-            leader_poll: Arc::new(LeaderPoll::new(client.in_background())),
+            leader_poll,
             metrics: Metrics::new(&settings),
             connections: Arc::new(Semaphore::new(settings.connection_count_max)),
             waits: Arc::new(Semaphore::new(wait_count_max(&settings))),
@@ -170,8 +176,7 @@ impl Context {
 
     /// Whether the agent has noticed an outage.
     pub(super) fn is_cut_off(&self) -> bool {
-        self.leader_poll.failure().is_some_and(|problem| problem.is_unavailable())
-            || self.catalog.is_outdated()
+        self.leader_poll.is_unavailable() || self.catalog.is_outdated()
     }
 
     /// Returns when [`Context::is_cut_off`] may have become true, and at the latest after a few seconds.

@@ -49,6 +49,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const JOIN_PAUSE: RetryPause = RetryPause::new(RETRY_PAUSE, Duration::from_secs(2));
 /// The server logs each refusal. A caller who needs the list ends this pause.
 const RETRY_PAUSE_FORBIDDEN: Duration = Duration::from_secs(600);
+/// Each attempt reads the nodes again.
+const RETRY_PAUSE_IF_FULL: Duration = Duration::from_secs(10);
 
 /// How long a request waits until the copy shows its write.
 const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -308,14 +310,16 @@ impl Nodes {
             lapsed.take_if(|_| !problem.is_unavailable());
             // A full store or a missing permission must not keep the instances from being renewed.
             if self.is_node && !problem.is_unavailable() && self.local.admission.grant() {
-                tracing::warn!(
-                    error = %problem,
-                    "cannot list this node, so a second agent with its name is not refused; a role gets the permission with \
-                     `tenure role allow --node`"
-                );
+                let hint = if problem.is_forbidden() {
+                    "; a role gets the permission with `tenure role allow --node`"
+                } else {
+                    ""
+                };
+                tracing::warn!(error = %problem, "cannot list this node, so a second agent with its name is not refused{hint}");
             }
-            let is_forbidden = problem.is_forbidden();
-            if is_forbidden {
+            let long_pause = problem.is_forbidden().then_some(RETRY_PAUSE_FORBIDDEN);
+            let long_pause = long_pause.or(problem.is_store_full().then_some(RETRY_PAUSE_IF_FULL));
+            if problem.is_forbidden() {
                 self.restore(Vec::new());
                 // It then has the indexes of an agent that has found no nodes.
                 self.catalog.list().advance([(Source::Nodes, Positions::default())]);
@@ -332,8 +336,8 @@ impl Nodes {
             if lapsed.is_some() {
                 self.client.wait_for_stagger().await;
             }
-            if is_forbidden {
-                let _ = timeout(RETRY_PAUSE_FORBIDDEN, is_needed.changed()).await;
+            if let Some(long_pause) = long_pause {
+                let _ = timeout(long_pause, is_needed.changed()).await;
             }
         }
     }

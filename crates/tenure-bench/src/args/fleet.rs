@@ -40,7 +40,7 @@ pub struct Fleet {
     /// Changes of instances per second
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
     pub rate: u32,
-    /// Add two phases with changes, and measure how long agents are behind. Stop one member in the first, and restart all in the second
+    /// Add two phases that measure how long agents are behind. You cause the faults: stop one member in the first, and restart all in the second
     #[arg(long)]
     pub faults: bool,
     /// How long each phase lasts

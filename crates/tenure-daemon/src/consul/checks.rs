@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures_util::future::try_join_all;
 use hyper::{StatusCode, header::ACCEPT};
 use serde_json::{Value, json};
 use tenure_agent::services::{CheckState, CheckStatus, Instance, Level, ServiceError};
@@ -61,9 +62,9 @@ async fn with_maintenance(
     call: &Call,
     own: Vec<(Instance, Vec<CheckState>)>,
 ) -> Result<Vec<CheckedInstance>> {
+    try_join_all(own.iter().map(|(instance, _)| call.agent.catalog.age(Some(&instance.service)))).await?;
     let mut all = Vec::new();
     for (instance, states) in own {
-        call.agent.catalog.age(Some(&instance.service)).await?;
         let list = call.agent.catalog.list();
         let maintenance =
             list.instance(&instance.service, &instance.id).and_then(|one| one.maintenance.clone());

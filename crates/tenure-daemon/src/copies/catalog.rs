@@ -39,7 +39,7 @@ pub(crate) use self::{
 use super::index::SavedIndexes;
 pub(crate) use super::index::Scope;
 use crate::{
-    copies::{history::Timeline, instance::CheckedInstance},
+    copies::{history::Timeline, instance::CheckedInstance, leader_poll::LeaderPoll},
     local::Local,
     problem::{Problem, Result},
 };
@@ -58,9 +58,13 @@ const RESPONSES_KEPT_FOR: Duration = Duration::from_secs(30);
 /// How long a response waits until the copy shows the change that the request has made.
 pub(crate) const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// How long a query waits for a service that is not in the copy, while the cluster is known to be unavailable.
+pub(crate) const READ_WAIT_IF_CUT_OFF: Duration = Duration::from_millis(500);
+
 pub(crate) struct Catalog {
     services: Services,
     local: Arc<Local>,
+    leader_poll: Arc<LeaderPoll>,
     list: Mutex<List>,
     all: watch::Sender<SyncStatus>,
     extent: watch::Sender<Extent>,
@@ -94,11 +98,17 @@ pub(crate) struct Subscription {
 }
 
 impl Catalog {
-    pub(crate) fn new(services: Services, local: Arc<Local>, whole_copy_max: usize) -> Catalog {
+    pub(crate) fn new(
+        services: Services,
+        local: Arc<Local>,
+        leader_poll: Arc<LeaderPoll>,
+        whole_copy_max: usize,
+    ) -> Catalog {
         Catalog {
             timeline: Timeline::start(&services.client),
             services,
             local,
+            leader_poll,
             list: Mutex::new(List::new()),
             all: watch::Sender::new(None),
             extent: watch::Sender::default(),
@@ -142,6 +152,8 @@ impl Catalog {
             if service.is_some_and(|name| self.is_dormant(name)) && self.is_outdated() {
                 self.wake_dormant(service);
             }
+            let is_hurried = service.is_some() && self.follows_singles() && self.leader_poll.is_unavailable();
+            let deadline = deadline.or_else(|| is_hurried.then(|| Instant::now() + READ_WAIT_IF_CUT_OFF));
             let read = tokio::select! {
                 biased;
                 read = self.confirmed_at(service) => read,

@@ -89,6 +89,10 @@ impl LeaderPoll {
         self.members.borrow().as_ref()?.as_ref().err().cloned()
     }
 
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.failure().is_some_and(|problem| problem.is_unavailable())
+    }
+
     /// Waits until an attempt has another result than the one before.
     pub(crate) async fn until_change(&self) {
         let _ = self.members.subscribe().changed().await;

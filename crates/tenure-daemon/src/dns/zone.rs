@@ -24,7 +24,7 @@ use super::{
 use crate::{
     context::Context,
     copies::{
-        catalog::{List, Scope, check_age},
+        catalog::{List, READ_WAIT_IF_CUT_OFF, Scope, check_age},
         instance::has_tag,
         servers,
     },
@@ -41,7 +41,6 @@ const JOIN_WAIT: Duration = Duration::from_millis(1500);
 
 /// How long a query waits for services that are not in the copy. Each reading of a name can be one, and resolvers give up after 5 s.
 const READ_WAIT: Duration = Duration::from_secs(4);
-const READ_WAIT_IF_CUT_OFF: Duration = Duration::from_millis(500);
 
 pub(super) struct Zone {
     pub(super) agent: Arc<Context>,

@@ -63,6 +63,7 @@ const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-client/src/channel/hang_detection.rs", "whether a heartbeat has arrived during a ping"),
     ("crates/tenure-client/src/channel/link.rs", "whether another caller's ping is new enough"),
     ("crates/tenure-client/src/channel/stagger.rs", "when to reconnect"),
+    ("crates/tenure-client/src/channel/timeout_backoff.rs", "how long ago an outage was"),
     ("crates/tenure-client/src/channel/home.rs", "when to move to another member"),
     ("crates/tenure-client/src/channel/resumable_stream.rs", "when to send the client's time again"),
     ("crates/tenure-server/src/edge/confirmations.rs", "the time in a heartbeat"),

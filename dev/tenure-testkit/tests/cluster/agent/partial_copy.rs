@@ -131,6 +131,25 @@ fn in_an_outage_idle_services_are_answered_and_unknown_ones_fail() {
 }
 
 #[test]
+fn in_a_known_outage_queries_wait_only_briefly_for_a_service() {
+    simulate(async || {
+        let (cluster, _first, agent) = start(1).await;
+        for number in 0..5 {
+            register(&agent, json!({"Name": format!("own{number}"), "Check": {"TTL": "1h"}})).await;
+        }
+        cluster.partition("z");
+        sleep(15 * SECOND).await;
+        for (path, status) in
+            [("/v1/agent/checks", 200), ("/v1/health/service/own0", 200), ("/v1/health/service/s1", 503)]
+        {
+            let began = tokio::time::Instant::now();
+            assert_eq!(agent.get(path).await.status, status, "{path}");
+            assert!(began.elapsed() < 2 * SECOND, "{path}: {:?}", began.elapsed());
+        }
+    });
+}
+
+#[test]
 fn in_an_outage_a_stream_of_own_instances_ends_instead_of_becoming_empty() {
     simulate(async || {
         let (cluster, _first, agent) = start(1).await;
@@ -296,6 +315,22 @@ fn an_idle_agent_sends_little_besides_its_renewals() {
         assert!((0.25..=0.5).contains(&per_agent_and_second), "{per_agent_and_second}");
         assert_eq!(cluster.stream_count("z", "Watch"), 2, "one for keys, and one for leases");
         assert!(agent.metric("list_age_seconds").await < 6.0);
+    });
+}
+
+#[test]
+fn an_idle_agent_does_not_poll_for_what_its_user_may_not_read() {
+    simulate(async || {
+        let cluster = TestCluster::start(1).await;
+        let (own, nodes) = node_key_ranges("a");
+        let keys = own.into_iter().chain([nodes, KeyRange::prefix("/services/web/")]);
+        let _agent = cluster.agent_as("a", cluster.add_user("a", keys).await, |_| {}).await;
+        sleep(30 * SECOND).await;
+        let refusals = r#"grpc_server_handled_total{grpc_code="PermissionDenied""#;
+        let before = total(&cluster, refusals).await;
+        sleep(120 * SECOND).await;
+        let count = total(&cluster, refusals).await - before;
+        assert!(count <= 24.0, "{count}");
     });
 }
 
