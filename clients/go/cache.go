@@ -93,6 +93,8 @@ type Cache struct {
 	revision  int64
 	// The copy has all changes that were acknowledged before askedAt.
 	askedAt time.Duration
+	// heartbeat is the last one of the watch.
+	heartbeat heartbeat
 	// loadedAt is when the read of all keys was sent.
 	loadedAt time.Duration
 	// heardAt is when the last message of the watch arrived.
@@ -333,10 +335,20 @@ func (c *Cache) keepFresh(ctx context.Context) {
 	}
 }
 
-func (c *Cache) noteHeartbeat(at time.Duration) {
+func (c *Cache) noteHeartbeat(beat heartbeat) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.askedAt = max(c.askedAt, at)
+	c.askedAt, c.heartbeat = max(c.askedAt, beat.confirmedAt), beat
+}
+
+// recentHeartbeat returns nil if the cluster has not confirmed the copy by a heartbeat lately.
+func (c *Cache) recentHeartbeat() *heartbeat {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if c.heartbeat == (heartbeat{}) || now()-c.heartbeat.confirmedAt > heartbeatOverdue+time.Second {
+		return nil
+	}
+	return new(c.heartbeat)
 }
 
 func (c *Cache) apply(events []*clientv3.Event, revision int64) bool {

@@ -269,8 +269,8 @@ func (s *changes) deliver(box *outbox, response *pb.WatchResponse) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	announce(&box.heard)
-	if at, isHeartbeat := confirmedAt(response); isHeartbeat && len(box.serverIDs) == len(s.waits) {
-		box.confirmedAt = at
+	if beat, isHeartbeat := readHeartbeat(response); isHeartbeat && len(box.serverIDs) == len(s.waits) {
+		box.confirmedAt = beat.confirmedAt
 	}
 	id := box.waitIDs[response.WatchId]
 	if response.Created && len(box.creating) > 0 {

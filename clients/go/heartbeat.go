@@ -16,8 +16,8 @@ const (
 	heartbeatOverdue = 3 * time.Second
 	// extensionField is the number of client_clock_ms in a request, and of heartbeat in a response. etcd's messages lack both.
 	extensionField = 1000
-	// confirmedAtField is the number of confirmed_at_ms in a heartbeat.
-	confirmedAtField = 1
+	// The numbers of confirmed_at_ms and last_event in a heartbeat.
+	confirmedAtField, lastEventField = 1, 6
 )
 
 // heartbeatClient opens the watch streams of a member.
@@ -43,17 +43,24 @@ func (s heartbeatStream) Send(request *pb.WatchRequest) error {
 
 func (s heartbeatStream) Recv() (*pb.WatchResponse, error) {
 	response, err := s.Watch_WatchClient.Recv()
-	if _, isHeartbeat := confirmedAt(response); isHeartbeat {
+	if _, isHeartbeat := readHeartbeat(response); isHeartbeat {
 		s.member.heartbeatDue.Store(int64(now() + heartbeatOverdue))
 	}
 	return response, err
 }
 
-// confirmedAt reads a heartbeat: its stream has had all changes that were acknowledged before this time.
-func confirmedAt(response *pb.WatchResponse) (_ time.Duration, isHeartbeat bool) {
-	heartbeat, size := protowire.ConsumeBytes(field(response.ProtoReflect().GetUnknown(), extensionField))
-	ms, _ := protowire.ConsumeVarint(field(heartbeat, confirmedAtField))
-	return millis(min(ms, uint64(now().Milliseconds()))), size > 0
+type heartbeat struct {
+	// The stream has had all changes that were acknowledged before confirmedAt.
+	confirmedAt time.Duration
+	// lastEvent changes when a lease becomes late or recovers.
+	lastEvent uint64
+}
+
+func readHeartbeat(response *pb.WatchResponse) (_ heartbeat, isHeartbeat bool) {
+	encoded, size := protowire.ConsumeBytes(field(response.ProtoReflect().GetUnknown(), extensionField))
+	ms, _ := protowire.ConsumeVarint(field(encoded, confirmedAtField))
+	lastEvent, _ := protowire.ConsumeVarint(field(encoded, lastEventField))
+	return heartbeat{millis(min(ms, uint64(now().Milliseconds()))), lastEvent}, size > 0
 }
 
 // field returns an encoded message from the value of a field on, or nil.

@@ -18,6 +18,9 @@ import (
 	"github.com/tenure/tenure/clients/go/tenurepb"
 )
 
+// eventLagMax is how much later than a read the timeline can show a late lease.
+const eventLagMax = 500 * time.Millisecond
+
 // InstanceList has the instances of a service in memory. While the cluster is unreachable, it keeps the last list. For up to 15 s after
 // an outage, healthy instances that become late or disappear stay healthy, so that they can register again.
 type InstanceList struct {
@@ -29,7 +32,7 @@ type InstanceList struct {
 	mu sync.Mutex
 	// late has the revision at which each late lease has ended, or the highest one if it has not.
 	late map[int64]int64
-	// lateAt is when the last read was sent that returned the same leases as late.
+	// lateAt is when the cluster last confirmed late.
 	lateAt time.Duration
 	// decoded has the instances of the last list, by the keys that the cache had then.
 	decoded  map[*mvccpb.KeyValue]Instance
@@ -224,15 +227,23 @@ func (l *InstanceList) watchLeases(ctx context.Context) error {
 	return nil
 }
 
-// confirmLate returns when a read differs from the copy. A lease becomes late without a new revision, and heartbeats do not show how far
-// their watch has got.
+// confirmLate returns when a read differs from the copy. The watch of leases does not show how far it has got. So this reads the late
+// leases, unless heartbeats say that none has changed since the last read.
 func (l *InstanceList) confirmLate(ctx context.Context) {
+	var beforeRead *heartbeat
 	for isSame := true; isSame && sleep(ctx, comparisonInterval); {
-		sent := now()
+		sent, beat := now(), l.keys.recentHeartbeat()
+		if beat != nil && beforeRead != nil && beat.lastEvent == beforeRead.lastEvent {
+			l.mu.Lock()
+			l.lateAt = max(l.lateAt, beat.confirmedAt-eventLagMax)
+			l.mu.Unlock()
+			continue
+		}
 		late, err := l.readLate(ctx)
 		if err != nil {
 			continue
 		}
+		beforeRead = beat
 		l.mu.Lock()
 		known := maps.Clone(l.late)
 		maps.DeleteFunc(known, func(_, end int64) bool { return end != math.MaxInt64 })

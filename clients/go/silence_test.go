@@ -158,6 +158,19 @@ func TestHeartbeatsDoNotConfirmAServiceList(t *testing.T) {
 	equal(t, list.All()[0].State, tenure.InstanceLate)
 }
 
+func TestAQuietServiceListDoesNotPoll(t *testing.T) {
+	c, _, ctx := start(t, 1)
+	var readAt atomic.Pointer[time.Time]
+	client := c.connect(aroundCall(func(a attempt) error {
+		if a.is("List") {
+			readAt.Store(new(time.Now()))
+		}
+		return a.send()
+	}))
+	list := must(client.FollowService(ctx, "s"))(t)
+	c.until("the list is confirmed without a read", func() bool { return time.Since(*readAt.Load())-list.Age() > 3*time.Second })
+}
+
 func TestAQuietWatchOfLeasesYieldsNothing(t *testing.T) {
 	c, current, ctx := start(t, 1)
 	withoutHeartbeats := c.connect(clientv3.Config{DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(func(

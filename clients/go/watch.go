@@ -80,8 +80,8 @@ type mirroring struct {
 	keys keyValues
 	// historyID is that of the keys. Without one, a watch with keys cannot resume.
 	historyID string
-	// confirm gets the time in each heartbeat, after the handler.
-	confirm func(time.Duration)
+	// confirm gets each heartbeat, after the handler.
+	confirm func(heartbeat)
 }
 
 // watch passes the events after a revision to handle, with the revision that it has reached, until handle returns false.
@@ -140,8 +140,8 @@ func (c *Client) watch(
 				if (len(response.Events) > 0 || mirror.watchdog != nil) && !handle(response.Events, revision) {
 					return errWatchStopped
 				}
-				if at, isHeartbeat := confirmedAt(response); isHeartbeat && mirror.confirm != nil {
-					mirror.confirm(at)
+				if beat, isHeartbeat := readHeartbeat(response); isHeartbeat && mirror.confirm != nil {
+					mirror.confirm(beat)
 				}
 			}
 			return err

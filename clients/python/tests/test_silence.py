@@ -149,6 +149,13 @@ def test_a_list_that_misses_a_late_lease_is_not_confirmed(client, wiretap, monke
         until(is_late)
 
 
+def test_a_quiet_list_does_not_poll(client, wiretap):
+    read_at = []
+    wiretap.on_call = lambda call: call.method.endswith("Leases/List") and read_at.append(now())
+    with services.follow(client, "web") as web:
+        until(lambda: now() - web.age > read_at[-1] + 1)
+
+
 def test_quiet_copies_are_confirmed(client, monkeypatch):
     monkeypatch.setattr("tenure._recipes.following.CHECK_PAUSE", 0.1)
     monkeypatch.setattr("tenure._recipes.following._LAG_MAX", 600)

@@ -41,8 +41,11 @@ const PUTS_PER_TXN: usize = 128;
 /// Two connections, the lock of its directory, and connections to other members during a failover.
 const FILES_PER_AGENT: u64 = 6;
 
-/// For a step of the start, and for the last changes to arrive.
+/// For a step of the start.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// For the last changes to arrive. An overloaded machine can take minutes.
+const CATCH_UP_MAX: Duration = Duration::from_secs(300);
 const COUNT_PAUSE: Duration = Duration::from_millis(500);
 const WAIT_PAUSE: Duration = Duration::from_millis(20);
 
@@ -287,7 +290,7 @@ async fn measure_idle(bench: &args::Fleet, target: &Target, figures: &mut Figure
     Ok(())
 }
 
-/// Changes one service after the other, at a constant rate. Then waits until the agents have shown all changes, or [`WAIT_MAX`] has passed.
+/// Changes one service after the other, at a constant rate. Then waits until the agents have shown all changes, for at most [`CATCH_UP_MAX`].
 async fn change(layout: &Layout<'_>, client: &Client, deliveries: &SharedDeliveries, progress: &Progress) {
     let args::Fleet { rate, duration, services, .. } = *layout.bench;
     let began_ns = clock::now_ns();
@@ -309,7 +312,7 @@ async fn change(layout: &Layout<'_>, client: &Client, deliveries: &SharedDeliver
     };
     due.for_each_concurrent(rate as usize, write).await;
     // Counting holds the lock that the agents need, so it is done rarely.
-    let ends_at = Instant::now() + WAIT_MAX;
+    let ends_at = Instant::now() + CATCH_UP_MAX;
     while deliveries.lock().missing_count() > 0 && Instant::now() < ends_at {
         sleep(COUNT_PAUSE).await;
     }

@@ -108,6 +108,8 @@ class Watch:
         self.start_count = 0
         # The last heartbeat says that all changes were returned that were acknowledged before this time.
         self.confirmed_at = -math.inf
+        # From the same heartbeat. It changes when a lease becomes late or recovers.
+        self.last_event = 0
         self._watches = watches
         self._key_range = key_range
         self._subscription: tuple[WatchStream, int] | None = None
@@ -197,6 +199,7 @@ class Watch:
             self.next_revision = max(self.next_revision, response.header.revision + 1)
         if response.HasField("heartbeat"):
             self.confirmed_at = min(response.heartbeat.confirmed_at_ms / 1000, now())
+            self.last_event = response.heartbeat.last_event
         return [Event(key_value(event.kv), event.type == etcd.Event.DELETE) for event in response.events]
 
     async def fill(self) -> None:

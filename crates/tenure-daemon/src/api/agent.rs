@@ -75,11 +75,13 @@ pub(crate) async fn metrics(Call { agent, query, .. }: Call) -> Result<Response>
     let config_age = sets.values().map(|set| set.latest.age()).max().unwrap_or_default().as_secs_f64();
     let (own_count, missing_count) = agent.local.counts();
     let listed_count = agent.catalog.list().instances().count();
+    let is_partial = agent.catalog.follows_singles();
     let session_count = agent.sessions.cached_count();
     let gauges = [
         ("cluster_available", "1 if the cluster answers and has a leader.", f64::from(is_available)),
         ("list_age_seconds", "Time since the cluster last confirmed the service list.", age),
         ("listed_instances", "Instances in the agent's copy of the service list.", listed_count as f64),
+        ("partial_copy", "1 if that copy has only the services that callers use.", f64::from(is_partial)),
         ("instances", "Instances that this agent checks and renews.", own_count as f64),
         ("unregistered_instances", "Those of them that are not registered now.", missing_count as f64),
         ("config_sets", "Configuration sets of which the agent has a copy.", agent.sets.count() as f64),

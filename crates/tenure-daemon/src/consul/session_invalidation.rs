@@ -10,7 +10,7 @@ use std::{
 
 use tenure_agent::services::CheckStatus;
 use tenure_client::{LeaseId, RetryPause, leases::LEASES_PER_REQUEST_MAX};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::{consul_store::keys, context::Context, problem::Result};
 
@@ -35,11 +35,16 @@ pub(super) async fn repeat<'a, F: Future<Output = Result<Infallible>>>(
         agent.nodes.until_joined().await;
         let Err(error) = work(agent).await;
         tracing::debug!(%error, "cannot end sessions now");
-        let mut checks = agent.local.check_changes.subscribe();
+        let (mut checks, mut node_checks) =
+            (agent.local.check_changes.subscribe(), agent.local.node_checks());
         pause.wait().await;
         // The agent's user may never get the permission. If it does, a failed check must end its sessions at once.
         if error.is_forbidden() {
-            let _ = timeout(SWEEP_EVERY, checks.changed()).await;
+            tokio::select! {
+                _ = checks.changed() => {}
+                _ = node_checks.changed() => {}
+                () = sleep(SWEEP_EVERY) => {}
+            }
         }
     }
 }

@@ -59,7 +59,7 @@ const RESPONSES_KEPT_FOR: Duration = Duration::from_secs(30);
 pub(crate) const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// How long a query waits for a service that is not in the copy, while the cluster is known to be unavailable.
-pub(crate) const READ_WAIT_IF_CUT_OFF: Duration = Duration::from_millis(500);
+const READ_WAIT_IF_CUT_OFF: Duration = Duration::from_millis(500);
 
 pub(crate) struct Catalog {
     services: Services,
@@ -152,8 +152,7 @@ impl Catalog {
             if service.is_some_and(|name| self.is_dormant(name)) && self.is_outdated() {
                 self.wake_dormant(service);
             }
-            let is_hurried = service.is_some() && self.follows_singles() && self.leader_poll.is_unavailable();
-            let deadline = deadline.or_else(|| is_hurried.then(|| Instant::now() + READ_WAIT_IF_CUT_OFF));
+            let deadline = deadline.or_else(|| service.and(self.read_deadline(None)));
             let read = tokio::select! {
                 biased;
                 read = self.confirmed_at(service) => read,
@@ -171,6 +170,14 @@ impl Catalog {
             }
         });
         Ok(confirmed_at.await?.elapsed())
+    }
+
+    /// Until when a query waits for a service that a partial copy lacks. It waits for `usual`, but only briefly in a known outage.
+    pub(crate) fn read_deadline(&self, usual: Option<Duration>) -> Option<Instant> {
+        // After an outage, heartbeats can arrive before the next poll.
+        let is_cut_off = self.leader_poll.is_unavailable() && self.services.client.heartbeat().is_none();
+        let wait = if is_cut_off { Some(READ_WAIT_IF_CUT_OFF) } else { usual };
+        wait.filter(|_| self.follows_singles()).map(|wait| Instant::now() + wait)
     }
 
     /// Like [`Catalog::age`], for a caller who needs the instances of the service. If they have lost the cluster, this starts their probes,

@@ -23,7 +23,7 @@ const FIRST_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// How often to look what the cluster has forgotten. Its heartbeats say that. Without them, the agent asks.
 const POLL_EVERY: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
+pub(crate) const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
 
 pub(crate) struct History {
     instances: KeyHistory,

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     context::Context,
     copies::{
-        catalog::{List, READ_WAIT_IF_CUT_OFF, Scope, check_age},
+        catalog::{List, Scope, check_age},
         instance::has_tag,
         servers,
     },
@@ -227,10 +227,7 @@ impl Zone {
     /// Uses the first reading whose service has instances.
     async fn service(&self, name: &str) -> Found {
         let mut otherwise = Found::Missing;
-        let deadline =
-            self.agent.catalog.follows_singles().then(|| {
-                Instant::now() + if self.agent.is_cut_off() { READ_WAIT_IF_CUT_OFF } else { READ_WAIT }
-            });
+        let deadline = self.agent.catalog.read_deadline(Some(READ_WAIT));
         for reading in readings(name) {
             if let Some(found) = self.servers(&reading) {
                 return found;

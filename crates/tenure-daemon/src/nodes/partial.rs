@@ -11,7 +11,7 @@ use tenure_agent::services::{
     node::{NODES, key, record_key},
 };
 use tenure_client::{
-    Get, RetryPause, SharedWatcher, Txn, Update, Watch,
+    Get, SharedWatcher, Txn, Update, Watch,
     etcdserverpb::range_request::{SortOrder, SortTarget},
     kv::records,
     mvccpb::{Event, KeyValue, event::EventType},
@@ -40,8 +40,6 @@ const DROP_EVERY: Duration = Duration::from_secs(600);
 
 /// Callers can ask for any name. So nodes are also dropped after this many were added.
 const ADDED_MAX: usize = 10_000;
-
-const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_secs(1), Duration::from_secs(4));
 
 pub(super) struct PartialCopy {
     watcher: SharedWatcher,
@@ -241,11 +239,11 @@ impl Nodes {
 
     /// Selects these nodes. Nothing has changed in the cluster.
     async fn add(&self, names: BTreeSet<String>, copy: &mut PartialCopy) -> Result<()> {
-        let mut keys = self.read_keys(&names, copy.revision).await?;
+        let mut keys = retried(|| self.read_keys(&names, copy.revision)).await?;
         let found = BTreeSet::from_iter(keys.iter().filter_map(|one| name_of(&one.key)));
         // A node can be newer than the copy, because the watch is paced.
         if found.len() < names.len() && self.catch_up(copy).await? {
-            keys = self.read_keys(&names, copy.revision).await?;
+            keys = retried(|| self.read_keys(&names, copy.revision)).await?;
         }
         self.roster().select(names.iter().cloned());
         self.roster().update(false, &keys, &[]);
@@ -299,7 +297,7 @@ impl Nodes {
 
 /// Repeats a read until a member answers. A slow member is no reason to read a new copy.
 async fn retried<T, F: Future<Output = Result<T>>>(read: impl Fn() -> F) -> Result<T> {
-    let mut pause = RETRY_PAUSE;
+    let mut pause = history::RETRY_PAUSE;
     loop {
         match read().await {
             Err(problem) if problem.is_unavailable() => pause.wait().await,

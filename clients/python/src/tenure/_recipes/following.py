@@ -130,13 +130,16 @@ class Feed[T]:
 
     async def _keep_confirmed(self, key: bytes, known: etcd.ResponseHeader, watches: Sequence[Watch]) -> None:
         """Returns if the cluster continues with other data, or the copy stays behind. Raises if it is unreachable."""
+        checked_event = None
         while True:
             await asyncio.sleep(CHECK_PAUSE)
             sent_at, confirmed_at = now(), min(watch.confirmed_at for watch in watches)
+            last_event = watches[0].last_event if sent_at < confirmed_at + _HEARTBEAT_AGE_MAX else None
             try:
-                if not await self._is_rest_current():
+                if (last_event is None or last_event != checked_event) and not await self._is_rest_current():
                     return
-                if sent_at < confirmed_at + _HEARTBEAT_AGE_MAX:
+                checked_event = last_event
+                if last_event is not None:
                     self._confirm(confirmed_at)
                     continue
                 header = (await self.core.cluster.read(etcd.RangeRequest(key=key, count_only=True))).header
@@ -156,7 +159,7 @@ class Feed[T]:
         self.confirmed_at = max(self.confirmed_at, sent_at)
 
     async def _is_rest_current(self) -> bool:
-        """Checks the parts of the copy that do not come from keys."""
+        """Checks the parts of the copy that do not come from keys. They change only with an event in the timeline."""
         return True
 
 

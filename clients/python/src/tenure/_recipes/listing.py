@@ -21,7 +21,7 @@ from .instances import INSTANCES, MAINTENANCE, Instance, State
 
 type _Name = tuple[str, str]
 
-# How much later than a read the watch of leases may report a change.
+# How much later than a read the watch of leases or the timeline may report a change.
 _LEASE_LAG_MAX = 0.5
 
 
@@ -76,8 +76,11 @@ class Listing(Feed[list[Instance]]):
         leases = await self.core.list_leases(wire.ListRequest(key_prefix=self._prefix.encode(), state=wire.LATE))
         return {lease.id for lease in leases if lease.state == wire.LATE}
 
+    def _confirm(self, sent_at: float) -> None:
+        super()._confirm(sent_at - _LEASE_LAG_MAX)
+
     async def _is_rest_current(self) -> bool:
-        """A lease becomes late without a new revision, and heartbeats do not show how far their watch has got."""
+        """A lease becomes late without a new revision, and the watch of leases does not show how far it has got."""
         before = set(self._late)
         late = await self._read_late()
         if differing := (late ^ before) & (late ^ self._late):

@@ -339,18 +339,20 @@ class WatchResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., watch_id: _Optional[int] = ..., created: _Optional[bool] = ..., canceled: _Optional[bool] = ..., compact_revision: _Optional[int] = ..., cancel_reason: _Optional[str] = ..., fragment: _Optional[bool] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping]]] = ..., heartbeat: _Optional[_Union[WatchHeartbeat, _Mapping]] = ...) -> None: ...
 
 class WatchHeartbeat(_message.Message):
-    __slots__ = ("confirmed_at_ms", "compact_revision", "lateness_lost_until_unix_ms", "is_direct", "stream_count")
+    __slots__ = ("confirmed_at_ms", "compact_revision", "lateness_lost_until_unix_ms", "is_direct", "stream_count", "last_event")
     CONFIRMED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     COMPACT_REVISION_FIELD_NUMBER: _ClassVar[int]
     LATENESS_LOST_UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     IS_DIRECT_FIELD_NUMBER: _ClassVar[int]
     STREAM_COUNT_FIELD_NUMBER: _ClassVar[int]
+    LAST_EVENT_FIELD_NUMBER: _ClassVar[int]
     confirmed_at_ms: int
     compact_revision: int
     lateness_lost_until_unix_ms: int
     is_direct: bool
     stream_count: int
-    def __init__(self, confirmed_at_ms: _Optional[int] = ..., compact_revision: _Optional[int] = ..., lateness_lost_until_unix_ms: _Optional[int] = ..., is_direct: _Optional[bool] = ..., stream_count: _Optional[int] = ...) -> None: ...
+    last_event: int
+    def __init__(self, confirmed_at_ms: _Optional[int] = ..., compact_revision: _Optional[int] = ..., lateness_lost_until_unix_ms: _Optional[int] = ..., is_direct: _Optional[bool] = ..., stream_count: _Optional[int] = ..., last_event: _Optional[int] = ...) -> None: ...
 
 class AuthenticateRequest(_message.Message):
     __slots__ = ("name", "password")

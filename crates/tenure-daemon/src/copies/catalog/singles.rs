@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use tenure_agent::services::{Change, check_name};
 use tenure_client::RetryPause;
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     task::JoinSet,
     time::{Instant, sleep},
 };
@@ -30,9 +30,13 @@ const IDLE_MAX: Duration = Duration::from_secs(1800);
 const IDLE_MAX_IF_EMPTY: Duration = Duration::from_secs(300);
 const DROP_EVERY: Duration = Duration::from_secs(60);
 
-/// How often the cluster is searched for other spellings of a service. It is searched sooner at first if the service has no instances.
+/// How often the cluster is searched for other spellings of a service. It is searched sooner if a caller uses a new spelling, and at first
+/// if the service has no instances.
 const SEARCH_PAUSE_MAX: Duration = Duration::from_secs(1200);
 const SEARCH_PAUSE_IF_EMPTY: RetryPause = RetryPause::new(Duration::from_secs(2), SEARCH_PAUSE_MAX);
+
+/// The shortest time between two searches for callers.
+const SEARCH_PAUSE_IF_ASKED: Duration = Duration::from_secs(60);
 
 /// By [`Catalog::key`].
 #[derive(Default)]
@@ -46,6 +50,8 @@ pub(super) struct Singles {
 struct Single {
     status: watch::Receiver<SyncStatus>,
     asked_at: Instant,
+    /// A caller has used a spelling that no instance in the list has.
+    new_spelling: Arc<Notify>,
     task: JoinSet<()>,
 }
 
@@ -121,12 +127,21 @@ impl Catalog {
         let followed = &mut self.singles().followed;
         if let Some(single) = followed.get_mut(&key) {
             single.asked_at = Instant::now();
+            if service != key && self.list().of_service(&key).all(|one| one.service != service) {
+                single.new_spelling.notify_waiters();
+            }
             return Ok(single.status.clone());
         }
         if followed.len() < SINGLES_MAX {
             let (sender, status) = watch::channel(None);
-            let task = JoinSet::from_iter([Arc::clone(self).follow_single(key.clone(), sender)]);
-            followed.insert(key, Single { status: status.clone(), asked_at: Instant::now(), task });
+            let new_spelling = Arc::default();
+            let task = JoinSet::from_iter([Arc::clone(self).follow_single(
+                key.clone(),
+                sender,
+                Arc::clone(&new_spelling),
+            )]);
+            followed
+                .insert(key, Single { status: status.clone(), asked_at: Instant::now(), new_spelling, task });
             Ok(status)
         } else if self.is_partial() {
             self.ask_for_all();
@@ -150,7 +165,12 @@ impl Catalog {
         }
     }
 
-    async fn follow_single(self: Arc<Self>, key: String, status: watch::Sender<SyncStatus>) {
+    async fn follow_single(
+        self: Arc<Self>,
+        key: String,
+        status: watch::Sender<SyncStatus>,
+        new_spelling: Arc<Notify>,
+    ) {
         let mut pause = RETRY_PAUSE;
         let confirm = |confirmation| {
             if date_of(&status.send_replace(Some(Ok(confirmation)))).is_none() {
@@ -158,7 +178,7 @@ impl Catalog {
             }
         };
         loop {
-            let problem = self.follow_spellings(&key, confirm).await;
+            let problem = self.follow_spellings(&key, &new_spelling, confirm).await;
             if problem.is_forbidden() {
                 self.forget_saved(Some(&key));
             }
@@ -173,7 +193,12 @@ impl Catalog {
     }
 
     /// Like [`Catalog::follow`], for all names that differ from this one only in case.
-    async fn follow_spellings(&self, key: &str, confirm: impl Fn(Confirmation)) -> Problem {
+    async fn follow_spellings(
+        &self,
+        key: &str,
+        new_spelling: &Notify,
+        confirm: impl Fn(Confirmation),
+    ) -> Problem {
         let mut found = match Box::pin(self.find_spellings(key)).await {
             Ok(found) => found,
             Err(problem) => return problem,
@@ -195,9 +220,15 @@ impl Catalog {
             spellings().extend(found.iter().map(|name| (name.clone(), None)));
             followers.extend(found.into_iter().map(|name| Box::pin(follow(name))));
             let search = async {
-                pause_if_empty.wait().await;
-                if self.list().of_service(key).next().is_some() {
-                    sleep(SEARCH_PAUSE_MAX).await;
+                let is_due = async {
+                    pause_if_empty.wait().await;
+                    if self.list().of_service(key).next().is_some() {
+                        sleep(SEARCH_PAUSE_MAX).await;
+                    }
+                };
+                tokio::select! {
+                    () = is_due => {}
+                    _ = async { tokio::join!(new_spelling.notified(), sleep(SEARCH_PAUSE_IF_ASKED)) } => {}
                 }
                 Box::pin(self.find_spellings(key)).await.unwrap_or_default()
             };

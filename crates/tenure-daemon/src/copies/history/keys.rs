@@ -54,7 +54,7 @@ impl KeyHistory {
         let state = State { source, revision: 1, known_until: 1, floor: 1, found: Positions::default() };
         let state = watch::Sender::new(state);
         let reader = Reader {
-            client: client.clone(),
+            client: client.in_background(),
             prefix: prefix.to_owned(),
             state: state.clone(),
             may_be_etcd: None,

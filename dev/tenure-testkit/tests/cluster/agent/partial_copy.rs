@@ -222,6 +222,11 @@ fn the_case_of_a_name_does_not_matter() {
         assert!(ids(&agent, "later").await.is_empty());
         put(&cluster, "Later/1").await;
         wait_for_ids(&agent, "later", &["1"]).await;
+
+        put(&cluster, "ORDERDB/5").await;
+        ids(&agent, "ORDERDB").await;
+        sleep(61 * SECOND).await;
+        assert_eq!(ids(&agent, "orderdb").await, ["2", "5"]);
     });
 }
 

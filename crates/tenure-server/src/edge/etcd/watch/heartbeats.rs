@@ -77,6 +77,7 @@ impl Heartbeats {
             lateness_lost_until_unix_ms: status.lateness_lost_until_unix_ms(),
             is_direct: self.is_direct,
             stream_count: confirmation.stream_count,
+            last_event: status.timeline_end().event,
         })
     }
 }
