@@ -76,9 +76,6 @@ class Listing(Feed[list[Instance]]):
         leases = await self.core.list_leases(wire.ListRequest(key_prefix=self._prefix.encode(), state=wire.LATE))
         return {lease.id for lease in leases if lease.state == wire.LATE}
 
-    def _confirm(self, sent_at: float) -> None:
-        super()._confirm(sent_at - _LEASE_LAG_MAX)
-
     async def _is_rest_current(self) -> bool:
         """A lease becomes late without a new revision, and the watch of leases does not show how far it has got."""
         before = set(self._late)
@@ -162,7 +159,7 @@ class Listing(Feed[list[Instance]]):
 
     def _confirm(self, sent_at: float) -> None:
         self._look_for_outage()
-        super()._confirm(sent_at)
+        super()._confirm(sent_at - _LEASE_LAG_MAX)
 
     def _look_for_outage(self) -> None:
         # The copy that a forked child inherits can be old without an outage.
