@@ -37,9 +37,10 @@ type StrictOptions struct {
 
 // strictLease lets a strict cache answer from its copy.
 type strictLease struct {
-	id      int64
-	cluster uint64
-	secret  string
+	id        int64
+	cluster   uint64
+	secret    string
+	witnessed *witnessed
 	// since is when the grant was answered. An earlier copy may be of data that a restore has replaced.
 	since time.Duration
 	// needsConfirm means that there may be something to confirm.
@@ -107,13 +108,15 @@ func programAtHost() string {
 func (c *Cache) grant(ctx context.Context, options StrictOptions) (*strictLease, error) {
 	secret := rand.Text()
 	request := &tenurepb.NewLease{TtlMs: uint64(options.TTL.Milliseconds()), Holder: options.Holder, Secret: secret}
-	request.CachePrefix, request.HolderOnly = []byte(c.prefix), true
+	witness := newWitnessRequest("")
+	request.CachePrefix, request.HolderOnly, request.ReleaseHash = []byte(c.prefix), true, witness.hash()
 	granted, err := c.client.grantUnheld(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	lease := &strictLease{id: granted.Id, cluster: granted.cluster, secret: secret, since: now(), needsConfirm: make(chan struct{}, 1)}
 	lease.offered, lease.needed = granted.deadline, granted.CacheRevision
+	lease.witnessed = c.client.tellWitness(witness, granted.Lease)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ctx.Err() != nil {
@@ -131,6 +134,7 @@ func (c *Cache) hold(lease *strictLease, options StrictOptions) {
 			ctx, cancel := context.WithCancel(c.ctx)
 			go c.confirm(ctx, lease)
 			c.renew(lease, options.TTL)
+			lease.witnessed.cancel()
 			cancel()
 			if c.ctx.Err() != nil {
 				return
@@ -246,6 +250,7 @@ func (c *Cache) dropLease() *strictLease {
 }
 
 func (c *Cache) release(lease *strictLease) {
+	defer lease.witnessed.cancel()
 	// After an error, this continues in the background.
 	_ = c.client.release(c.client.ctx, revocation{release: true, secret: lease.secret}, []int64{lease.id})
 }

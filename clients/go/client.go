@@ -47,6 +47,8 @@ type Client struct {
 	closeEtcd    func() error
 	closeTimeout time.Duration
 	multiplexes  bool
+	// See WithReleaseOnExit.
+	releasesOnExit bool
 	// waitsBriefly is false if the program has unary interceptors. They would see each wait for a lock as a slow call, and a limit on
 	// concurrent calls would then block the holder's Unlock.
 	waitsBriefly bool

@@ -89,6 +89,7 @@ func (l *Lease) revive(ctx context.Context) (*Lease, error) {
 	}
 	ttl := uint64(t.ttl.Milliseconds())
 	renewed := &tenurepb.Lease{Id: int64(l.id), State: tenurepb.State_ACTIVE, TtlMs: ttl, RemainingMs: ttl}
+	renewed.HasReleaseToken = l.witnessed != nil
 	for _, exception := range answer.Exceptions {
 		if exception.State == tenurepb.State_STATE_UNSPECIFIED {
 			return nil, &LostError{Lease: l.id, Loss: LeaseEnded}

@@ -59,6 +59,9 @@ type Spec struct {
 	Adapt TTLRange
 	// Forget does not keep the lease in the table after it ends. Use it for many short leases, which would push out all others.
 	Forget bool
+
+	// witness is for one lease only.
+	witness *witnessRequest
 }
 
 func (s Spec) request() (*tenurepb.NewLease, error) {
@@ -79,7 +82,7 @@ func (s Spec) request() (*tenurepb.NewLease, error) {
 		Id:    rand.Int64N(math.MaxInt64) + 1,
 		TtlMs: uint64(s.TTL.Milliseconds()), GraceMs: uint64(s.Grace.Milliseconds()), LifetimeMs: uint64(s.Lifetime.Milliseconds()),
 		Holder: s.Holder, Parent: int64(s.Parent), Resource: []byte(s.Resource), Value: []byte(s.Value), OnlyIfFree: s.OnlyIfFree,
-		Reserved: s.Reserved, HolderOnly: s.HolderOnly, Secret: s.Secret, Forget: s.Forget,
+		Reserved: s.Reserved, HolderOnly: s.HolderOnly, Secret: s.Secret, Forget: s.Forget, ReleaseHash: s.witness.hash(),
 	}
 	for key, value := range s.Keys {
 		request.Keys = append(request.Keys, &tenurepb.KeyValue{Key: []byte(key), Value: []byte(value)})
@@ -173,6 +176,9 @@ func (c *Client) grant(ctx context.Context, specs []Spec) (leases []*Lease, refu
 		spec := &specs[i]
 		if spec.HolderOnly {
 			spec.Secret = cmp.Or(spec.Secret, secret)
+		}
+		if spec.Resource != "" && c.releasesOnExit {
+			spec.witness = newWitnessRequest("")
 		}
 		if requests[i], err = spec.request(); err != nil {
 			return nil, nil, err
@@ -300,7 +306,7 @@ func (c *Client) hold(spec Spec, parent *Lease, granted *tenurepb.Lease, cluster
 		}
 	}
 
-	l.parent = parent
+	l.parent, l.witnessed = parent, c.tellWitness(spec.witness, granted)
 	l.follows = l.parent != nil && spec.TTL == 0
 	if spec.TTL != 0 {
 		l.renewed(ttl, sent, sent, millis(granted.GetRemainingMs()))

@@ -46,6 +46,8 @@ type Lease struct {
 	next    scheduledRenewal // guarded by renewer.mu
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
+	// witnessed is cancelled when the lease is no longer held.
+	witnessed *witnessed
 	// lockCount counts the locks of a session that are not unlocked.
 	lockCount atomic.Int32
 	isSession atomic.Bool
@@ -350,6 +352,7 @@ func (l *Lease) lose(loss Loss, detail error) {
 
 // forget stops the work for a lost lease, and loses its children.
 func (l *Lease) forget() {
+	l.witnessed.cancel()
 	l.mu.Lock()
 	children, wasForgotten := slices.Collect(maps.Keys(l.children)), l.isForgotten
 	l.isForgotten = true

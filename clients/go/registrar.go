@@ -191,7 +191,12 @@ func (r *registrar) displaces(ctx context.Context, value, rival record, lease in
 
 func (r *registrar) ensureLease(ctx context.Context) (err error) {
 	if r.lease == nil {
-		r.lease, err = r.client.Grant(ctx, r.spec)
+		spec := r.spec
+		// The workers of a server can outlive its process, so its port must be closed too.
+		if service := r.owner.service; service.Port != 0 {
+			spec.witness = newWitnessRequest(Instance{Address: service.Address, Port: service.Port}.Endpoint())
+		}
+		r.lease, err = r.client.Grant(ctx, spec)
 	}
 	return err
 }

@@ -51,6 +51,9 @@ func (c *Client) NewSession(ctx context.Context, options ...SessionOption) (*Ses
 	for _, option := range options {
 		option(&spec)
 	}
+	if c.releasesOnExit {
+		spec.witness = newWitnessRequest("")
+	}
 	lease, err := c.Grant(ctx, spec)
 	if err != nil {
 		return nil, err

@@ -52,6 +52,8 @@ def pytest_configure(config: pytest.Config) -> None:
             del os.environ[name]
     # With files of the normal size, each member would first write 256 MiB of zeros.
     os.environ.update(TENURE_WAL_SEGMENT_BYTES="8388608", TENURE_BALLAST_BYTES="0")
+    # The agent of one test must not become the witness of another.
+    os.environ.update(TENURE_AGENT_SOCKET="off")
     # A pause between the two readings makes the difference too small.
     offsets = (time.clock_gettime_ns(time.CLOCK_BOOTTIME) - time.monotonic_ns() for _ in range(100))
     os.environ["BOOTTIME_OFFSET_NS"] = str(max(offsets))

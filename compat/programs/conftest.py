@@ -31,6 +31,8 @@ def environment(pytestconfig: pytest.Config, tmp_path_factory: pytest.TempPathFa
             del os.environ[name]
     # With files of the normal size, each member would first write 256 MiB of zeros.
     os.environ.update(TENURE_WAL_SEGMENT_BYTES="8388608", TENURE_BALLAST_BYTES="0")
+    # The agent of one test must not become the witness of another.
+    os.environ.update(TENURE_AGENT_SOCKET="off")
     # HashiCorp's programs must not look for updates or report their use.
     os.environ.update(CHECKPOINT_DISABLE="1", OPTOUT_LICENSE_REPORTING="true")
     directory = tmp_path_factory.mktemp("bin")

@@ -257,9 +257,11 @@ type Lease struct {
 	CacheRevision int64 `protobuf:"varint,24,opt,name=cache_revision,json=cacheRevision,proto3" json:"cache_revision,omitempty"`
 	// Names a lease whose `holder` is empty: the first 256 bytes of its lowest key, if the user may read this key. For an ended lease, it is
 	// the first of `keys`.
-	FirstKey      []byte `protobuf:"bytes,25,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FirstKey []byte `protobuf:"bytes,25,opt,name=first_key,json=firstKey,proto3" json:"first_key,omitempty"`
+	// ReportExit can end it.
+	HasReleaseToken bool `protobuf:"varint,26,opt,name=has_release_token,json=hasReleaseToken,proto3" json:"has_release_token,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Lease) Reset() {
@@ -467,6 +469,13 @@ func (x *Lease) GetFirstKey() []byte {
 	return nil
 }
 
+func (x *Lease) GetHasReleaseToken() bool {
+	if x != nil {
+		return x.HasReleaseToken
+	}
+	return false
+}
+
 type Broken struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Resource []byte                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
@@ -629,7 +638,9 @@ type End struct {
 	// Its holder revoked it: with `release`, or through etcd's API on the connection that renewed it.
 	Released bool `protobuf:"varint,10,opt,name=released,proto3" json:"released,omitempty"`
 	// Only if `ages` was set: how long ago the end was proposed, without any wall clock. Up to 1 s too high after a revoke through etcd's API.
-	AgoMs         uint64 `protobuf:"varint,11,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
+	AgoMs uint64 `protobuf:"varint,11,opt,name=ago_ms,json=agoMs,proto3" json:"ago_ms,omitempty"`
+	// The machine, if ReportExit has ended the lease. `cause` is then REVOKED_BY_CLIENT, and `reason` says the same for people.
+	ExitedOn      string `protobuf:"bytes,12,opt,name=exited_on,json=exitedOn,proto3" json:"exited_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +752,13 @@ func (x *End) GetAgoMs() uint64 {
 	return 0
 }
 
+func (x *End) GetExitedOn() string {
+	if x != nil {
+		return x.ExitedOn
+	}
+	return ""
+}
+
 type Connection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client's address.
@@ -829,7 +847,10 @@ type NewLease struct {
 	Secret string `protobuf:"bytes,14,opt,name=secret,proto3" json:"secret,omitempty"`
 	// Grants the lease of a strict cache of this prefix. It is holder-only, and its TTL is fixed: at most 4000, and 2000 if `ttl_ms` is 0. It
 	// has no parent, children, resource, keys, grace period or lifetime. Send it with GrantHolderOnly.
-	CachePrefix   []byte `protobuf:"bytes,15,opt,name=cache_prefix,json=cachePrefix,proto3" json:"cache_prefix,omitempty"`
+	CachePrefix []byte `protobuf:"bytes,15,opt,name=cache_prefix,json=cachePrefix,proto3" json:"cache_prefix,omitempty"`
+	// The SHA-256 of a release token, for ReportExit. Until all members support that, the lease is granted without it; see
+	// `has_release_token`.
+	ReleaseHash   []byte `protobuf:"bytes,16,opt,name=release_hash,json=releaseHash,proto3" json:"release_hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,6 +986,13 @@ func (x *NewLease) GetSecret() string {
 func (x *NewLease) GetCachePrefix() []byte {
 	if x != nil {
 		return x.CachePrefix
+	}
+	return nil
+}
+
+func (x *NewLease) GetReleaseHash() []byte {
+	if x != nil {
+		return x.ReleaseHash
 	}
 	return nil
 }
@@ -1541,6 +1569,122 @@ func (x *RevokeResponse) GetNotFound() []int64 {
 	return nil
 }
 
+type ReportExitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Random text of 16 to 256 bytes, whose hash was in the grant. It also ends a reserved or holder-only lease, and permits nothing else.
+	ReleaseToken string `protobuf:"bytes,2,opt,name=release_token,json=releaseToken,proto3" json:"release_token,omitempty"`
+	// Where the process ran, for people to read. 1 to 256 bytes.
+	Machine       string `protobuf:"bytes,3,opt,name=machine,proto3" json:"machine,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportExitRequest) Reset() {
+	*x = ReportExitRequest{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportExitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportExitRequest) ProtoMessage() {}
+
+func (x *ReportExitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportExitRequest.ProtoReflect.Descriptor instead.
+func (*ReportExitRequest) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ReportExitRequest) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ReportExitRequest) GetReleaseToken() string {
+	if x != nil {
+		return x.ReleaseToken
+	}
+	return ""
+}
+
+func (x *ReportExitRequest) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+type ReportExitResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Has no revision unless the lease has ended.
+	Header *ResponseHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// False if the lease does not exist, or has another token. Nothing was changed then.
+	Ended         bool `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportExitResponse) Reset() {
+	*x = ReportExitResponse{}
+	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportExitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportExitResponse) ProtoMessage() {}
+
+func (x *ReportExitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportExitResponse.ProtoReflect.Descriptor instead.
+func (*ReportExitResponse) Descriptor() ([]byte, []int) {
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ReportExitResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *ReportExitResponse) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
 type BreakRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Resource []byte                 `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
@@ -1558,7 +1702,7 @@ type BreakRequest struct {
 
 func (x *BreakRequest) Reset() {
 	*x = BreakRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	mi := &file_tenure_v1_leases_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1714,7 @@ func (x *BreakRequest) String() string {
 func (*BreakRequest) ProtoMessage() {}
 
 func (x *BreakRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[16]
+	mi := &file_tenure_v1_leases_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1727,7 @@ func (x *BreakRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakRequest.ProtoReflect.Descriptor instead.
 func (*BreakRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{16}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BreakRequest) GetResource() []byte {
@@ -1632,7 +1776,7 @@ type BreakResponse struct {
 
 func (x *BreakResponse) Reset() {
 	*x = BreakResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	mi := &file_tenure_v1_leases_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1788,7 @@ func (x *BreakResponse) String() string {
 func (*BreakResponse) ProtoMessage() {}
 
 func (x *BreakResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[17]
+	mi := &file_tenure_v1_leases_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +1801,7 @@ func (x *BreakResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BreakResponse.ProtoReflect.Descriptor instead.
 func (*BreakResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{17}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BreakResponse) GetHeader() *ResponseHeader {
@@ -1725,7 +1869,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[18]
+	mi := &file_tenure_v1_leases_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1881,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[18]
+	mi := &file_tenure_v1_leases_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1894,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{18}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListRequest) GetIds() []int64 {
@@ -1912,7 +2056,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[19]
+	mi := &file_tenure_v1_leases_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1924,7 +2068,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[19]
+	mi := &file_tenure_v1_leases_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1937,7 +2081,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{19}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListResponse) GetHeader() *ResponseHeader {
@@ -1996,7 +2140,7 @@ type LiveCounts struct {
 
 func (x *LiveCounts) Reset() {
 	*x = LiveCounts{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[20]
+	mi := &file_tenure_v1_leases_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2152,7 @@ func (x *LiveCounts) String() string {
 func (*LiveCounts) ProtoMessage() {}
 
 func (x *LiveCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[20]
+	mi := &file_tenure_v1_leases_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2165,7 @@ func (x *LiveCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveCounts.ProtoReflect.Descriptor instead.
 func (*LiveCounts) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{20}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LiveCounts) GetActive() uint64 {
@@ -2067,7 +2211,7 @@ type Totals struct {
 
 func (x *Totals) Reset() {
 	*x = Totals{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[21]
+	mi := &file_tenure_v1_leases_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2223,7 @@ func (x *Totals) String() string {
 func (*Totals) ProtoMessage() {}
 
 func (x *Totals) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[21]
+	mi := &file_tenure_v1_leases_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2236,7 @@ func (x *Totals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Totals.ProtoReflect.Descriptor instead.
 func (*Totals) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{21}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Totals) GetGranted() uint64 {
@@ -2142,7 +2286,7 @@ type ListQueuesRequest struct {
 
 func (x *ListQueuesRequest) Reset() {
 	*x = ListQueuesRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[22]
+	mi := &file_tenure_v1_leases_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2298,7 @@ func (x *ListQueuesRequest) String() string {
 func (*ListQueuesRequest) ProtoMessage() {}
 
 func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[22]
+	mi := &file_tenure_v1_leases_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2311,7 @@ func (x *ListQueuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuesRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{22}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListQueuesRequest) GetPrefix() []byte {
@@ -2218,7 +2362,7 @@ type ListQueuesResponse struct {
 
 func (x *ListQueuesResponse) Reset() {
 	*x = ListQueuesResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[23]
+	mi := &file_tenure_v1_leases_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2230,7 +2374,7 @@ func (x *ListQueuesResponse) String() string {
 func (*ListQueuesResponse) ProtoMessage() {}
 
 func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[23]
+	mi := &file_tenure_v1_leases_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2243,7 +2387,7 @@ func (x *ListQueuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuesResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{23}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListQueuesResponse) GetHeader() *ResponseHeader {
@@ -2286,7 +2430,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[24]
+	mi := &file_tenure_v1_leases_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2298,7 +2442,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[24]
+	mi := &file_tenure_v1_leases_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2311,7 +2455,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{24}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Queue) GetResource() []byte {
@@ -2375,7 +2519,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[25]
+	mi := &file_tenure_v1_leases_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2531,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[25]
+	mi := &file_tenure_v1_leases_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2544,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{25}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchRequest) GetIds() []int64 {
@@ -2453,7 +2597,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[26]
+	mi := &file_tenure_v1_leases_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2465,7 +2609,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[26]
+	mi := &file_tenure_v1_leases_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2478,7 +2622,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{26}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchResponse) GetHeader() *ResponseHeader {
@@ -2519,7 +2663,7 @@ type AllowRequest struct {
 
 func (x *AllowRequest) Reset() {
 	*x = AllowRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[27]
+	mi := &file_tenure_v1_leases_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2675,7 @@ func (x *AllowRequest) String() string {
 func (*AllowRequest) ProtoMessage() {}
 
 func (x *AllowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[27]
+	mi := &file_tenure_v1_leases_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2688,7 @@ func (x *AllowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowRequest.ProtoReflect.Descriptor instead.
 func (*AllowRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{27}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AllowRequest) GetPrefix() []byte {
@@ -2563,7 +2707,7 @@ type AllowResponse struct {
 
 func (x *AllowResponse) Reset() {
 	*x = AllowResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[28]
+	mi := &file_tenure_v1_leases_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2719,7 @@ func (x *AllowResponse) String() string {
 func (*AllowResponse) ProtoMessage() {}
 
 func (x *AllowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[28]
+	mi := &file_tenure_v1_leases_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2732,7 @@ func (x *AllowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllowResponse.ProtoReflect.Descriptor instead.
 func (*AllowResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{28}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AllowResponse) GetHeader() *ResponseHeader {
@@ -2606,7 +2750,7 @@ type ListPrefixesRequest struct {
 
 func (x *ListPrefixesRequest) Reset() {
 	*x = ListPrefixesRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[29]
+	mi := &file_tenure_v1_leases_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2762,7 @@ func (x *ListPrefixesRequest) String() string {
 func (*ListPrefixesRequest) ProtoMessage() {}
 
 func (x *ListPrefixesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[29]
+	mi := &file_tenure_v1_leases_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2775,7 @@ func (x *ListPrefixesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixesRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixesRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{29}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{31}
 }
 
 type ListPrefixesResponse struct {
@@ -2645,7 +2789,7 @@ type ListPrefixesResponse struct {
 
 func (x *ListPrefixesResponse) Reset() {
 	*x = ListPrefixesResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[30]
+	mi := &file_tenure_v1_leases_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2801,7 @@ func (x *ListPrefixesResponse) String() string {
 func (*ListPrefixesResponse) ProtoMessage() {}
 
 func (x *ListPrefixesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[30]
+	mi := &file_tenure_v1_leases_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2814,7 @@ func (x *ListPrefixesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixesResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixesResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{30}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListPrefixesResponse) GetHeader() *ResponseHeader {
@@ -2700,7 +2844,7 @@ type CachePrefix struct {
 
 func (x *CachePrefix) Reset() {
 	*x = CachePrefix{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[31]
+	mi := &file_tenure_v1_leases_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2712,7 +2856,7 @@ func (x *CachePrefix) String() string {
 func (*CachePrefix) ProtoMessage() {}
 
 func (x *CachePrefix) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[31]
+	mi := &file_tenure_v1_leases_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2725,7 +2869,7 @@ func (x *CachePrefix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CachePrefix.ProtoReflect.Descriptor instead.
 func (*CachePrefix) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{31}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CachePrefix) GetPrefix() []byte {
@@ -2762,7 +2906,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[32]
+	mi := &file_tenure_v1_leases_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2918,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[32]
+	mi := &file_tenure_v1_leases_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2787,7 +2931,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{32}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfirmRequest) GetId() int64 {
@@ -2820,7 +2964,7 @@ type ConfirmResponse struct {
 
 func (x *ConfirmResponse) Reset() {
 	*x = ConfirmResponse{}
-	mi := &file_tenure_v1_leases_proto_msgTypes[33]
+	mi := &file_tenure_v1_leases_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +2976,7 @@ func (x *ConfirmResponse) String() string {
 func (*ConfirmResponse) ProtoMessage() {}
 
 func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenure_v1_leases_proto_msgTypes[33]
+	mi := &file_tenure_v1_leases_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +2989,7 @@ func (x *ConfirmResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmResponse) Descriptor() ([]byte, []int) {
-	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{33}
+	return file_tenure_v1_leases_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ConfirmResponse) GetHeader() *ResponseHeader {
@@ -2865,7 +3009,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1b\n" +
-	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\x92\x06\n" +
+	"\traft_term\x18\x04 \x01(\x04R\braftTerm\"\xbe\x06\n" +
 	"\x05Lease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12&\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x10.tenure.v1.StateR\x05state\x12\x15\n" +
@@ -2894,7 +3038,8 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06broken\x18\x16 \x01(\v2\x11.tenure.v1.BrokenR\x06broken\x12!\n" +
 	"\fcache_prefix\x18\x17 \x01(\fR\vcachePrefix\x12%\n" +
 	"\x0ecache_revision\x18\x18 \x01(\x03R\rcacheRevision\x12\x1b\n" +
-	"\tfirst_key\x18\x19 \x01(\fR\bfirstKey\"\x80\x01\n" +
+	"\tfirst_key\x18\x19 \x01(\fR\bfirstKey\x12*\n" +
+	"\x11has_release_token\x18\x1a \x01(\bR\x0fhasReleaseToken\"\x80\x01\n" +
 	"\x06Broken\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x16\n" +
@@ -2905,7 +3050,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x05Claim\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x12\x14\n" +
-	"\x05ahead\x18\x03 \x01(\rR\x05ahead\"\xf0\x03\n" +
+	"\x05ahead\x18\x03 \x01(\rR\x05ahead\"\x8d\x04\n" +
 	"\x03End\x12*\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x14.tenure.v1.End.CauseR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1a\n" +
@@ -2922,7 +3067,8 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"revoked_by\x18\t \x01(\tR\trevokedBy\x12\x1a\n" +
 	"\breleased\x18\n" +
 	" \x01(\bR\breleased\x12\x15\n" +
-	"\x06ago_ms\x18\v \x01(\x04R\x05agoMs\"k\n" +
+	"\x06ago_ms\x18\v \x01(\x04R\x05agoMs\x12\x1b\n" +
+	"\texited_on\x18\f \x01(\tR\bexitedOn\"k\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vNOT_RENEWED\x10\x01\x12\x15\n" +
@@ -2932,7 +3078,7 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\n" +
 	"Connection\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12(\n" +
-	"\x10closed_ms_before\x18\x02 \x01(\x04R\x0eclosedMsBefore\"\xaa\x03\n" +
+	"\x10closed_ms_before\x18\x02 \x01(\x04R\x0eclosedMsBefore\"\xcd\x03\n" +
 	"\bNewLease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x16\n" +
@@ -2952,7 +3098,8 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\vholder_only\x18\r \x01(\bR\n" +
 	"holderOnly\x12\x16\n" +
 	"\x06secret\x18\x0e \x01(\tR\x06secret\x12!\n" +
-	"\fcache_prefix\x18\x0f \x01(\fR\vcachePrefix\"2\n" +
+	"\fcache_prefix\x18\x0f \x01(\fR\vcachePrefix\x12!\n" +
+	"\frelease_hash\x18\x10 \x01(\fR\vreleaseHash\"2\n" +
 	"\bKeyValue\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\";\n" +
@@ -2991,7 +3138,14 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06secret\x18\x04 \x01(\tR\x06secret\"`\n" +
 	"\x0eRevokeResponse\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x1b\n" +
-	"\tnot_found\x18\x02 \x03(\x03R\bnotFound\"\x91\x01\n" +
+	"\tnot_found\x18\x02 \x03(\x03R\bnotFound\"b\n" +
+	"\x11ReportExitRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12#\n" +
+	"\rrelease_token\x18\x02 \x01(\tR\freleaseToken\x12\x18\n" +
+	"\amachine\x18\x03 \x01(\tR\amachine\"]\n" +
+	"\x12ReportExitResponse\x121\n" +
+	"\x06header\x18\x01 \x01(\v2\x19.tenure.v1.ResponseHeaderR\x06header\x12\x14\n" +
+	"\x05ended\x18\x02 \x01(\bR\x05ended\"\x91\x01\n" +
 	"\fBreakRequest\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\fR\bresource\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x14\n" +
@@ -3102,13 +3256,15 @@ const file_tenure_v1_leases_proto_rawDesc = "" +
 	"\x06ACTIVE\x10\x02\x12\b\n" +
 	"\x04LATE\x10\x03\x12\v\n" +
 	"\aEXPIRED\x10\x04\x12\v\n" +
-	"\aREVOKED\x10\x052\xd7\x04\n" +
+	"\aREVOKED\x10\x052\xa2\x05\n" +
 	"\x06Leases\x12:\n" +
 	"\x05Grant\x12\x17.tenure.v1.GrantRequest\x1a\x18.tenure.v1.GrantResponse\x12B\n" +
 	"\rGrantReserved\x12\x17.tenure.v1.GrantRequest\x1a\x18.tenure.v1.GrantResponse\x12D\n" +
 	"\x0fGrantHolderOnly\x12\x17.tenure.v1.GrantRequest\x1a\x18.tenure.v1.GrantResponse\x12J\n" +
 	"\tKeepAlive\x12\x1b.tenure.v1.KeepAliveRequest\x1a\x1c.tenure.v1.KeepAliveResponse(\x010\x01\x12=\n" +
-	"\x06Revoke\x12\x18.tenure.v1.RevokeRequest\x1a\x19.tenure.v1.RevokeResponse\x12:\n" +
+	"\x06Revoke\x12\x18.tenure.v1.RevokeRequest\x1a\x19.tenure.v1.RevokeResponse\x12I\n" +
+	"\n" +
+	"ReportExit\x12\x1c.tenure.v1.ReportExitRequest\x1a\x1d.tenure.v1.ReportExitResponse\x12:\n" +
 	"\x05Break\x12\x17.tenure.v1.BreakRequest\x1a\x18.tenure.v1.BreakResponse\x127\n" +
 	"\x04List\x12\x16.tenure.v1.ListRequest\x1a\x17.tenure.v1.ListResponse\x12I\n" +
 	"\n" +
@@ -3134,7 +3290,7 @@ func file_tenure_v1_leases_proto_rawDescGZIP() []byte {
 }
 
 var file_tenure_v1_leases_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_tenure_v1_leases_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_tenure_v1_leases_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_tenure_v1_leases_proto_goTypes = []any{
 	(State)(0),                   // 0: tenure.v1.State
 	(End_Cause)(0),               // 1: tenure.v1.End.Cause
@@ -3154,24 +3310,26 @@ var file_tenure_v1_leases_proto_goTypes = []any{
 	(*KeepAliveResponse)(nil),    // 15: tenure.v1.KeepAliveResponse
 	(*RevokeRequest)(nil),        // 16: tenure.v1.RevokeRequest
 	(*RevokeResponse)(nil),       // 17: tenure.v1.RevokeResponse
-	(*BreakRequest)(nil),         // 18: tenure.v1.BreakRequest
-	(*BreakResponse)(nil),        // 19: tenure.v1.BreakResponse
-	(*ListRequest)(nil),          // 20: tenure.v1.ListRequest
-	(*ListResponse)(nil),         // 21: tenure.v1.ListResponse
-	(*LiveCounts)(nil),           // 22: tenure.v1.LiveCounts
-	(*Totals)(nil),               // 23: tenure.v1.Totals
-	(*ListQueuesRequest)(nil),    // 24: tenure.v1.ListQueuesRequest
-	(*ListQueuesResponse)(nil),   // 25: tenure.v1.ListQueuesResponse
-	(*Queue)(nil),                // 26: tenure.v1.Queue
-	(*WatchRequest)(nil),         // 27: tenure.v1.WatchRequest
-	(*WatchResponse)(nil),        // 28: tenure.v1.WatchResponse
-	(*AllowRequest)(nil),         // 29: tenure.v1.AllowRequest
-	(*AllowResponse)(nil),        // 30: tenure.v1.AllowResponse
-	(*ListPrefixesRequest)(nil),  // 31: tenure.v1.ListPrefixesRequest
-	(*ListPrefixesResponse)(nil), // 32: tenure.v1.ListPrefixesResponse
-	(*CachePrefix)(nil),          // 33: tenure.v1.CachePrefix
-	(*ConfirmRequest)(nil),       // 34: tenure.v1.ConfirmRequest
-	(*ConfirmResponse)(nil),      // 35: tenure.v1.ConfirmResponse
+	(*ReportExitRequest)(nil),    // 18: tenure.v1.ReportExitRequest
+	(*ReportExitResponse)(nil),   // 19: tenure.v1.ReportExitResponse
+	(*BreakRequest)(nil),         // 20: tenure.v1.BreakRequest
+	(*BreakResponse)(nil),        // 21: tenure.v1.BreakResponse
+	(*ListRequest)(nil),          // 22: tenure.v1.ListRequest
+	(*ListResponse)(nil),         // 23: tenure.v1.ListResponse
+	(*LiveCounts)(nil),           // 24: tenure.v1.LiveCounts
+	(*Totals)(nil),               // 25: tenure.v1.Totals
+	(*ListQueuesRequest)(nil),    // 26: tenure.v1.ListQueuesRequest
+	(*ListQueuesResponse)(nil),   // 27: tenure.v1.ListQueuesResponse
+	(*Queue)(nil),                // 28: tenure.v1.Queue
+	(*WatchRequest)(nil),         // 29: tenure.v1.WatchRequest
+	(*WatchResponse)(nil),        // 30: tenure.v1.WatchResponse
+	(*AllowRequest)(nil),         // 31: tenure.v1.AllowRequest
+	(*AllowResponse)(nil),        // 32: tenure.v1.AllowResponse
+	(*ListPrefixesRequest)(nil),  // 33: tenure.v1.ListPrefixesRequest
+	(*ListPrefixesResponse)(nil), // 34: tenure.v1.ListPrefixesResponse
+	(*CachePrefix)(nil),          // 35: tenure.v1.CachePrefix
+	(*ConfirmRequest)(nil),       // 36: tenure.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),      // 37: tenure.v1.ConfirmResponse
 }
 var file_tenure_v1_leases_proto_depIdxs = []int32{
 	0,  // 0: tenure.v1.Lease.state:type_name -> tenure.v1.State
@@ -3190,51 +3348,54 @@ var file_tenure_v1_leases_proto_depIdxs = []int32{
 	2,  // 13: tenure.v1.KeepAliveResponse.header:type_name -> tenure.v1.ResponseHeader
 	3,  // 14: tenure.v1.KeepAliveResponse.exceptions:type_name -> tenure.v1.Lease
 	2,  // 15: tenure.v1.RevokeResponse.header:type_name -> tenure.v1.ResponseHeader
-	2,  // 16: tenure.v1.BreakResponse.header:type_name -> tenure.v1.ResponseHeader
-	0,  // 17: tenure.v1.ListRequest.state:type_name -> tenure.v1.State
-	2,  // 18: tenure.v1.ListResponse.header:type_name -> tenure.v1.ResponseHeader
-	3,  // 19: tenure.v1.ListResponse.leases:type_name -> tenure.v1.Lease
-	22, // 20: tenure.v1.ListResponse.live_counts:type_name -> tenure.v1.LiveCounts
-	23, // 21: tenure.v1.ListResponse.totals:type_name -> tenure.v1.Totals
-	2,  // 22: tenure.v1.ListQueuesResponse.header:type_name -> tenure.v1.ResponseHeader
-	26, // 23: tenure.v1.ListQueuesResponse.queues:type_name -> tenure.v1.Queue
-	2,  // 24: tenure.v1.WatchResponse.header:type_name -> tenure.v1.ResponseHeader
-	3,  // 25: tenure.v1.WatchResponse.leases:type_name -> tenure.v1.Lease
-	2,  // 26: tenure.v1.AllowResponse.header:type_name -> tenure.v1.ResponseHeader
-	2,  // 27: tenure.v1.ListPrefixesResponse.header:type_name -> tenure.v1.ResponseHeader
-	33, // 28: tenure.v1.ListPrefixesResponse.prefixes:type_name -> tenure.v1.CachePrefix
-	2,  // 29: tenure.v1.ConfirmResponse.header:type_name -> tenure.v1.ResponseHeader
-	10, // 30: tenure.v1.Leases.Grant:input_type -> tenure.v1.GrantRequest
-	10, // 31: tenure.v1.Leases.GrantReserved:input_type -> tenure.v1.GrantRequest
-	10, // 32: tenure.v1.Leases.GrantHolderOnly:input_type -> tenure.v1.GrantRequest
-	14, // 33: tenure.v1.Leases.KeepAlive:input_type -> tenure.v1.KeepAliveRequest
-	16, // 34: tenure.v1.Leases.Revoke:input_type -> tenure.v1.RevokeRequest
-	18, // 35: tenure.v1.Leases.Break:input_type -> tenure.v1.BreakRequest
-	20, // 36: tenure.v1.Leases.List:input_type -> tenure.v1.ListRequest
-	24, // 37: tenure.v1.Leases.ListQueues:input_type -> tenure.v1.ListQueuesRequest
-	27, // 38: tenure.v1.Leases.Watch:input_type -> tenure.v1.WatchRequest
-	29, // 39: tenure.v1.Caches.Allow:input_type -> tenure.v1.AllowRequest
-	29, // 40: tenure.v1.Caches.Disallow:input_type -> tenure.v1.AllowRequest
-	31, // 41: tenure.v1.Caches.ListPrefixes:input_type -> tenure.v1.ListPrefixesRequest
-	34, // 42: tenure.v1.Caches.Confirm:input_type -> tenure.v1.ConfirmRequest
-	11, // 43: tenure.v1.Leases.Grant:output_type -> tenure.v1.GrantResponse
-	11, // 44: tenure.v1.Leases.GrantReserved:output_type -> tenure.v1.GrantResponse
-	11, // 45: tenure.v1.Leases.GrantHolderOnly:output_type -> tenure.v1.GrantResponse
-	15, // 46: tenure.v1.Leases.KeepAlive:output_type -> tenure.v1.KeepAliveResponse
-	17, // 47: tenure.v1.Leases.Revoke:output_type -> tenure.v1.RevokeResponse
-	19, // 48: tenure.v1.Leases.Break:output_type -> tenure.v1.BreakResponse
-	21, // 49: tenure.v1.Leases.List:output_type -> tenure.v1.ListResponse
-	25, // 50: tenure.v1.Leases.ListQueues:output_type -> tenure.v1.ListQueuesResponse
-	28, // 51: tenure.v1.Leases.Watch:output_type -> tenure.v1.WatchResponse
-	30, // 52: tenure.v1.Caches.Allow:output_type -> tenure.v1.AllowResponse
-	30, // 53: tenure.v1.Caches.Disallow:output_type -> tenure.v1.AllowResponse
-	32, // 54: tenure.v1.Caches.ListPrefixes:output_type -> tenure.v1.ListPrefixesResponse
-	35, // 55: tenure.v1.Caches.Confirm:output_type -> tenure.v1.ConfirmResponse
-	43, // [43:56] is the sub-list for method output_type
-	30, // [30:43] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	2,  // 16: tenure.v1.ReportExitResponse.header:type_name -> tenure.v1.ResponseHeader
+	2,  // 17: tenure.v1.BreakResponse.header:type_name -> tenure.v1.ResponseHeader
+	0,  // 18: tenure.v1.ListRequest.state:type_name -> tenure.v1.State
+	2,  // 19: tenure.v1.ListResponse.header:type_name -> tenure.v1.ResponseHeader
+	3,  // 20: tenure.v1.ListResponse.leases:type_name -> tenure.v1.Lease
+	24, // 21: tenure.v1.ListResponse.live_counts:type_name -> tenure.v1.LiveCounts
+	25, // 22: tenure.v1.ListResponse.totals:type_name -> tenure.v1.Totals
+	2,  // 23: tenure.v1.ListQueuesResponse.header:type_name -> tenure.v1.ResponseHeader
+	28, // 24: tenure.v1.ListQueuesResponse.queues:type_name -> tenure.v1.Queue
+	2,  // 25: tenure.v1.WatchResponse.header:type_name -> tenure.v1.ResponseHeader
+	3,  // 26: tenure.v1.WatchResponse.leases:type_name -> tenure.v1.Lease
+	2,  // 27: tenure.v1.AllowResponse.header:type_name -> tenure.v1.ResponseHeader
+	2,  // 28: tenure.v1.ListPrefixesResponse.header:type_name -> tenure.v1.ResponseHeader
+	35, // 29: tenure.v1.ListPrefixesResponse.prefixes:type_name -> tenure.v1.CachePrefix
+	2,  // 30: tenure.v1.ConfirmResponse.header:type_name -> tenure.v1.ResponseHeader
+	10, // 31: tenure.v1.Leases.Grant:input_type -> tenure.v1.GrantRequest
+	10, // 32: tenure.v1.Leases.GrantReserved:input_type -> tenure.v1.GrantRequest
+	10, // 33: tenure.v1.Leases.GrantHolderOnly:input_type -> tenure.v1.GrantRequest
+	14, // 34: tenure.v1.Leases.KeepAlive:input_type -> tenure.v1.KeepAliveRequest
+	16, // 35: tenure.v1.Leases.Revoke:input_type -> tenure.v1.RevokeRequest
+	18, // 36: tenure.v1.Leases.ReportExit:input_type -> tenure.v1.ReportExitRequest
+	20, // 37: tenure.v1.Leases.Break:input_type -> tenure.v1.BreakRequest
+	22, // 38: tenure.v1.Leases.List:input_type -> tenure.v1.ListRequest
+	26, // 39: tenure.v1.Leases.ListQueues:input_type -> tenure.v1.ListQueuesRequest
+	29, // 40: tenure.v1.Leases.Watch:input_type -> tenure.v1.WatchRequest
+	31, // 41: tenure.v1.Caches.Allow:input_type -> tenure.v1.AllowRequest
+	31, // 42: tenure.v1.Caches.Disallow:input_type -> tenure.v1.AllowRequest
+	33, // 43: tenure.v1.Caches.ListPrefixes:input_type -> tenure.v1.ListPrefixesRequest
+	36, // 44: tenure.v1.Caches.Confirm:input_type -> tenure.v1.ConfirmRequest
+	11, // 45: tenure.v1.Leases.Grant:output_type -> tenure.v1.GrantResponse
+	11, // 46: tenure.v1.Leases.GrantReserved:output_type -> tenure.v1.GrantResponse
+	11, // 47: tenure.v1.Leases.GrantHolderOnly:output_type -> tenure.v1.GrantResponse
+	15, // 48: tenure.v1.Leases.KeepAlive:output_type -> tenure.v1.KeepAliveResponse
+	17, // 49: tenure.v1.Leases.Revoke:output_type -> tenure.v1.RevokeResponse
+	19, // 50: tenure.v1.Leases.ReportExit:output_type -> tenure.v1.ReportExitResponse
+	21, // 51: tenure.v1.Leases.Break:output_type -> tenure.v1.BreakResponse
+	23, // 52: tenure.v1.Leases.List:output_type -> tenure.v1.ListResponse
+	27, // 53: tenure.v1.Leases.ListQueues:output_type -> tenure.v1.ListQueuesResponse
+	30, // 54: tenure.v1.Leases.Watch:output_type -> tenure.v1.WatchResponse
+	32, // 55: tenure.v1.Caches.Allow:output_type -> tenure.v1.AllowResponse
+	32, // 56: tenure.v1.Caches.Disallow:output_type -> tenure.v1.AllowResponse
+	34, // 57: tenure.v1.Caches.ListPrefixes:output_type -> tenure.v1.ListPrefixesResponse
+	37, // 58: tenure.v1.Caches.Confirm:output_type -> tenure.v1.ConfirmResponse
+	45, // [45:59] is the sub-list for method output_type
+	31, // [31:45] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_tenure_v1_leases_proto_init() }
@@ -3253,7 +3414,7 @@ func file_tenure_v1_leases_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenure_v1_leases_proto_rawDesc), len(file_tenure_v1_leases_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -27,6 +27,7 @@ const (
 	Leases_GrantHolderOnly_FullMethodName = "/tenure.v1.Leases/GrantHolderOnly"
 	Leases_KeepAlive_FullMethodName       = "/tenure.v1.Leases/KeepAlive"
 	Leases_Revoke_FullMethodName          = "/tenure.v1.Leases/Revoke"
+	Leases_ReportExit_FullMethodName      = "/tenure.v1.Leases/ReportExit"
 	Leases_Break_FullMethodName           = "/tenure.v1.Leases/Break"
 	Leases_List_FullMethodName            = "/tenure.v1.Leases/List"
 	Leases_ListQueues_FullMethodName      = "/tenure.v1.Leases/ListQueues"
@@ -50,6 +51,8 @@ type LeasesClient interface {
 	KeepAlive(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveRequest, KeepAliveResponse], error)
 	// Revokes up to 10,000 leases and all their children, in one revision.
 	Revoke(ctx context.Context, in *RevokeRequest, opts ...grpc.CallOption) (*RevokeResponse, error)
+	// Ends a lease because the process of its holder has exited. It needs no login, only the lease's release token.
+	ReportExit(ctx context.Context, in *ReportExitRequest, opts ...grpc.CallOption) (*ReportExitResponse, error)
 	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim.
 	Break(ctx context.Context, in *BreakRequest, opts ...grpc.CallOption) (*BreakResponse, error)
 	// Returns a page of the lease table: live leases, or leases that ended recently.
@@ -122,6 +125,16 @@ func (c *leasesClient) Revoke(ctx context.Context, in *RevokeRequest, opts ...gr
 	return out, nil
 }
 
+func (c *leasesClient) ReportExit(ctx context.Context, in *ReportExitRequest, opts ...grpc.CallOption) (*ReportExitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportExitResponse)
+	err := c.cc.Invoke(ctx, Leases_ReportExit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *leasesClient) Break(ctx context.Context, in *BreakRequest, opts ...grpc.CallOption) (*BreakResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BreakResponse)
@@ -188,6 +201,8 @@ type LeasesServer interface {
 	KeepAlive(grpc.BidiStreamingServer[KeepAliveRequest, KeepAliveResponse]) error
 	// Revokes up to 10,000 leases and all their children, in one revision.
 	Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error)
+	// Ends a lease because the process of its holder has exited. It needs no login, only the lease's release token.
+	ReportExit(context.Context, *ReportExitRequest) (*ReportExitResponse, error)
 	// Takes a claim from its lease, which remembers the reason. It needs write permission for the key of the claim.
 	Break(context.Context, *BreakRequest) (*BreakResponse, error)
 	// Returns a page of the lease table: live leases, or leases that ended recently.
@@ -221,6 +236,9 @@ func (UnimplementedLeasesServer) KeepAlive(grpc.BidiStreamingServer[KeepAliveReq
 }
 func (UnimplementedLeasesServer) Revoke(context.Context, *RevokeRequest) (*RevokeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Revoke not implemented")
+}
+func (UnimplementedLeasesServer) ReportExit(context.Context, *ReportExitRequest) (*ReportExitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportExit not implemented")
 }
 func (UnimplementedLeasesServer) Break(context.Context, *BreakRequest) (*BreakResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Break not implemented")
@@ -334,6 +352,24 @@ func _Leases_Revoke_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Leases_ReportExit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportExitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LeasesServer).ReportExit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Leases_ReportExit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LeasesServer).ReportExit(ctx, req.(*ReportExitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Leases_Break_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BreakRequest)
 	if err := dec(in); err != nil {
@@ -421,6 +457,10 @@ var Leases_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Revoke",
 			Handler:    _Leases_Revoke_Handler,
+		},
+		{
+			MethodName: "ReportExit",
+			Handler:    _Leases_ReportExit_Handler,
 		},
 		{
 			MethodName: "Break",

@@ -342,14 +342,19 @@ class Driver(Recipes):
 
 def main() -> None:
     parser = argparse.ArgumentParser()
-    for flag in "--endpoints", "--cacert", "--cert", "--key", "--user", "--password":
+    for flag in "--endpoints", "--cacert", "--cert", "--key", "--user", "--password", "--release-on-exit":
         parser.add_argument(flag)
     parser.add_argument("--close-timeout-ms", type=int, default=10_000)
     flags = parser.parse_args()
     tls = tenure.Tls(flags.cacert, flags.cert, flags.key) if flags.cacert else None
     close_timeout = flags.close_timeout_ms / 1000
     client = tenure.Client(
-        flags.endpoints, tls=tls, user=flags.user, password=flags.password, close_timeout=close_timeout
+        flags.endpoints,
+        tls=tls,
+        user=flags.user,
+        password=flags.password,
+        close_timeout=close_timeout,
+        release_on_exit=bool(flags.release_on_exit),
     )
     driver = Driver(client)
 

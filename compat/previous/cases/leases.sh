@@ -19,6 +19,7 @@ gateway /tenure/v1/events/list '{"kinds":["job_failed"]}' # shape
 gateway /tenure/v1/events/lastchange '{"key":"bm9uZQ=="}' # shape
 gateway /tenure/v1/caches/disallow '{"prefix":"Yy8="}'
 gateway /tenure/v1/leases/break '{"resource":"YQ==","lease":9,"token":1}'
+gateway /tenure/v1/leases/reportexit '{"id":9,"release_token":"0123456789abcdef","machine":"a"}' # new
 gateway /tenure/v1/leases/grantholderonly '{"leases":[{"id":9,"ttl_ms":3600000,"holder_only":true}]}'
 http "$PORT1" GET /health
 http "$PORT1" GET '/livez?verbose'

@@ -22,6 +22,7 @@ const CAUSES = {
     // After a break, the reason belongs to the lock.
     return `已被${by ? `用户 ${shown(by)} ` : '客户端'}撤销${broken && !reason ? '' : because(reason)}`;
   },
+  exited: ({ machine }) => `已结束，因为其进程已在 ${shown(machine)} 上退出`,
   revoked_hidden: () => '已被撤销',
   lifetime_over: ({ lifetime_ms }) => `已过期，因为达到了 ${duration(lifetime_ms)} 的最长存活时间`,
   parent_ended: ({ parent }) => `已随父租约${parent ? ` ${parent} ` : ''}一同结束`,
@@ -88,6 +89,7 @@ const FATES = {
   exists: () => '存在',
   expired: () => '已被删除，因为其租约已过期',
   revoked: ({ released }) => `已被删除，因为其租约已被${released ? '释放' : '撤销'}`,
+  exited: ({ machine }) => `已被删除，因为其进程已在 ${shown(machine)} 上退出`,
   deleted: ({ by_request }) => `已被${by_request ? '客户端' : ''}删除`,
   lock_broken: (fact) => `已被删除，因为锁 ${EVENTS.broken(fact)}`,
   unknown: () => '不存在，也没有关于它的记录',

@@ -3,7 +3,7 @@
 /** @import { Text } from './bytes.js' */
 /** @import { Json, JsonObject } from './json.js' */
 
-/** @typedef {{cause: string, reason?: string, revoked_by?: string, released?: boolean, at: string}} End */
+/** @typedef {{cause: string, reason?: string, revoked_by?: string, exited_on?: string, released?: boolean, at: string}} End */
 /** @typedef {{resource: Text, token: number, reason?: string, by?: string, at: string}} Broken */
 /** @typedef {{resource: Text, token: number, ahead?: number}} Claim */
 /**

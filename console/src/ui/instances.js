@@ -49,9 +49,10 @@ function findings({ service, id, state, maintenance, unconfirmed, checks = [] },
 }
 
 /** @param {Removed} removed */
-function whyRemoved({ why, end: { reason, revoked_by, released } }) {
+function whyRemoved({ why, end: { reason, revoked_by, exited_on, released } }) {
   if (why === 'expired') return badge('bad', t('lease expired'));
   if (why === 'checks_failed') return badge('bad', t('critical for too long'));
+  if (exited_on) return badge('bad', t('its process exited on {machine}', { machine: shown(exited_on) }));
   if (why === 'process_failed') return badge('bad', t('its process has failed'));
   const user = revoked_by && [' – ', data(revoked_by)];
   if (why === 'deregistered') return released ? t('deregistered by its process or agent') : [t('deregistered'), user];

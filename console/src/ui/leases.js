@@ -68,7 +68,7 @@ export function resources({ claims = [], cache_prefix, broken, waiting }) {
 }
 
 /** @param {End} end */
-export function cause({ cause, reason, revoked_by, released }) {
+export function cause({ cause, reason, revoked_by, exited_on, released }) {
   /** @type {Record<string, string>} */
   const causes = {
     not_renewed: t('not renewed'),
@@ -76,6 +76,7 @@ export function cause({ cause, reason, revoked_by, released }) {
     lifetime_over: t('its lifetime was over'),
     revoked: revoked_by ? t('revoked by {user}', { user: shown(revoked_by) }) : t('revoked by a client'),
   };
+  if (exited_on) return t('its process exited on {machine}', { machine: shown(exited_on) });
   if (released && !reason) return t('released by its holder');
   return reason ? [h('q', {}, data(reason)), revoked_by && [' – ', data(revoked_by)]] : (causes[cause] ?? cause);
 }

@@ -53,6 +53,7 @@ use crate::{
     error::{ClientError, Explanation},
     panics::log,
     pending_children::PendingChildren,
+    release_token::ReleaseToken,
     tls::{Certificates, Tls},
 };
 
@@ -103,6 +104,10 @@ pub struct Client {
     account: Option<Account>,
     /// See [`Client::with_lease_secret`].
     pub(crate) lease_secret: Option<Arc<str>>,
+    /// See [`Client::release_on_exit`].
+    pub(crate) releases_on_exit: bool,
+    /// See [`Client::with_supervisor`].
+    pub(crate) supervisor: Option<watch::Sender<Option<ReleaseToken>>>,
     /// See [`Client::for_releases`].
     is_for_releases: bool,
     /// See [`Client::in_background`].
@@ -307,6 +312,8 @@ impl Client {
             shared: Arc::new(shared),
             account: None,
             lease_secret: None,
+            releases_on_exit: false,
+            supervisor: None,
             is_for_releases: false,
             is_in_background: false,
             multiplexes: environment::allows_multiplexing(),

@@ -67,11 +67,14 @@ mod os;
 mod panics;
 mod pending_children;
 mod program_name;
+mod release_token;
 mod renew;
 mod retry_pause;
 mod tls;
 pub mod used_tokens;
 pub mod watch;
+#[doc(hidden)]
+pub mod witness;
 
 #[doc(hidden)]
 pub use cache::CacheAge;

@@ -1,4 +1,4 @@
-//! The clock of the system that keeps running while the machine is suspended.
+//! What std does not offer: a clock that keeps running while the machine is suspended, and the user of this process.
 
 use std::time::Duration;
 
@@ -26,4 +26,11 @@ pub(crate) fn uptime() -> Duration {
     use std::{sync::LazyLock, time::Instant};
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     START.elapsed()
+}
+
+#[cfg(unix)]
+#[expect(unsafe_code, reason = "std does not offer the user's ID")]
+pub(crate) fn user_id() -> u32 {
+    // SAFETY: It has no arguments, and cannot fail.
+    unsafe { libc::geteuid() }
 }

@@ -32,9 +32,15 @@ mod routes;
 mod settings;
 mod tasks;
 mod uuid;
+mod witness;
 mod xds;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use tenure_client::Client;
@@ -92,6 +98,8 @@ impl Agent {
         settings.dns = dns.as_ref().map(|sockets| sockets.address);
         let xds = xds::bind(&settings)?;
         settings.xds = xds.as_ref().map(|port| port.address);
+        let witness = witness::bind(&settings).await?;
+        settings.witness_sockets = Vec::from_iter(witness.iter().map(|witness| witness.path.clone()));
         let context = Arc::new(Context::new(client, settings, state_dir, tokens, certificate).await?);
         let mut tasks = JoinSet::new();
         // The instances may wait for the node's name, and the node waits for the size of the catalog.
@@ -136,6 +144,9 @@ impl Agent {
         if let Some(port) = xds {
             tasks.spawn(port.serve(Arc::clone(&context)));
         }
+        if let Some(witness) = witness {
+            tasks.spawn(witness.serve(Arc::clone(&context)));
+        }
         Ok(Agent { context, saved_copy, urls, needs_tokens, tasks, http_tasks })
     }
 
@@ -152,6 +163,11 @@ impl Agent {
     /// The address on which the agent serves xDS, or `None` if xDS is disabled.
     pub fn xds_address(&self) -> Option<SocketAddr> {
         self.context.settings.xds
+    }
+
+    /// The socket on which the agent is the witness of local processes, if it is.
+    pub fn witness_socket(&self) -> Option<&Path> {
+        self.context.settings.witness_sockets.first().map(PathBuf::as_path)
     }
 
     /// The name of the agent's node. Its instances have the ID `ID@NODE` in the cluster.

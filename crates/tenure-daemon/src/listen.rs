@@ -79,7 +79,7 @@ pub(super) async fn bind(
             }
             Listen::Unix(path) => {
                 let url = format!("unix:{}", path.display());
-                let socket = bind_unix(path)
+                let socket = bind_unix(path, 0o660)
                     .await
                     .map_err(|error| StartError::system(format!("listen on {url}"), error))?;
                 (Socket::Unix(socket, path.clone()), url, true)
@@ -92,7 +92,7 @@ pub(super) async fn bind(
     Ok(listeners)
 }
 
-async fn bind_unix(path: &Path) -> io::Result<UnixListener> {
+pub(crate) async fn bind_unix(path: &Path, mode: u32) -> io::Result<UnixListener> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
     // A process that was killed leaves its socket behind.
     if is_socket
@@ -103,7 +103,7 @@ async fn bind_unix(path: &Path) -> io::Result<UnixListener> {
         fs::remove_file(path)?;
     }
     let listener = UnixListener::bind(path)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o660))?;
+    fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
     Ok(listener)
 }
 

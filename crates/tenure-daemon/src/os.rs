@@ -1,4 +1,5 @@
-//! What differs between Linux and other systems: the address from which a UDP socket replies.
+//! What differs between Linux and other systems: the address from which a UDP socket replies, and the process at the other end of a
+//! Unix socket.
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;

@@ -31,6 +31,10 @@ pub struct Settings {
     pub dns: Option<SocketAddr>,
     /// The address for xDS, which is disabled by default. It has the same rules for TLS and tokens as an address for HTTP.
     pub xds: Option<SocketAddr>,
+    /// On the first of these Unix sockets that is free, the agent is the witness of local processes. By default, there is none.
+    pub witness_sockets: Vec<PathBuf>,
+    /// The start fails if the first of them is not free.
+    pub requires_witness: bool,
     /// If a port is taken, a free one is used.
     pub moves_ports: bool,
     /// The files of the certificate and its key.
@@ -136,6 +140,8 @@ impl Settings {
             listen: vec![Listen::Tcp { address: loopback(8500), uses_tls: None }],
             dns: Some(loopback(8600)),
             xds: None,
+            witness_sockets: Vec::new(),
+            requires_witness: false,
             moves_ports: false,
             tls: None,
             allows_plain_http: false,

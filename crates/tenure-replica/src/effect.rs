@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tenure_state::applied::{AuthSettings, Change, EndedLease, Meta, Renewed, Reply, Role, User};
 use tenure_state::caches::CachePrefix;
 use tenure_state::command::{LeaseTerms, PasswordHash};
-use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, ReleaseHash, Revision};
 use tenure_state::members::Member;
 use tenure_state::record::{Event, Record};
 use tenure_state::refusal::Refusal;
@@ -198,6 +198,7 @@ pub enum Answer {
     LeaseChanges(LeaseChanges),
     /// Each with the number of its caches.
     CachePrefixes(Vec<(CachePrefix, usize)>),
+    ReleaseHash(Option<ReleaseHash>),
     HashKv(tenure_state::HashKv),
     Fingerprint(u64),
     Auth(AuthAnswer),

@@ -22,9 +22,9 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use tenure_proto::log;
 use tenure_state::command::{
-    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, CLAIMS_FORMAT, Command, ENQUEUE_FORMAT, Entry, Flaw, HISTORY_FORMAT,
-    LEASES_FORMAT, LeaseStep, MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, Stamp,
-    TIMELINE_FORMAT, Write,
+    AUTH_FORMAT, Alarm, BOUNDED_FORMAT, CLAIMS_FORMAT, Command, ENQUEUE_FORMAT, EXIT_FORMAT, Entry, Flaw,
+    HISTORY_FORMAT, LEASES_FORMAT, LeaseStep, MemberChange, NewLease, RECEIPTS_FORMAT, RESERVED_FORMAT,
+    STRICT_FORMAT, Stamp, TIMELINE_FORMAT, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, WriteDigest, WriteId};
 use thiserror::Error;
@@ -54,6 +54,8 @@ const TIMELINE: u8 = 9;
 const ENQUEUE: u8 = 10;
 /// The same header again, for [`CLAIMS_FORMAT`].
 const CLAIMS: u8 = 11;
+/// The same header again, for [`EXIT_FORMAT`].
+const EXIT: u8 = 12;
 /// Without the date and the user.
 const HEADER_LEN: usize = 34;
 /// The quota is the last part of the header.
@@ -105,7 +107,7 @@ pub struct Proposal {
 /// member must stop.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum EntryError {
-    #[error("log entry of format {0}, but this version of Tenure supports formats up to {CLAIMS}")]
+    #[error("log entry of format {0}, but this version of Tenure supports formats up to {EXIT}")]
     NewerFormat(u8),
     #[error("log entry is incomplete")]
     Short,
@@ -194,6 +196,7 @@ impl Proposal {
                 Write::Release { ids, reason, renewal_ids } => {
                     self.frame(Kind::Release, &convert::revoke_to_log(ids, reason, renewal_ids, stamp))
                 }
+                Write::Exit(exit) => self.frame(Kind::Exit, &convert::exit_to_log(exit, stamp)),
                 Write::Break(claim) => self.frame(Kind::Break, &convert::break_to_log(claim, stamp)),
                 Write::AllowCaches { prefix, is_allowed } => self.frame(
                     Kind::AllowCaches,
@@ -244,7 +247,8 @@ impl Proposal {
         let date = if kind.is_dated() { self.unix_ms } else { 0 };
         let user = self.user.as_deref().unwrap_or_default();
         let version = match self.format() {
-            CLAIMS_FORMAT.. => CLAIMS,
+            EXIT_FORMAT.. => EXIT,
+            CLAIMS_FORMAT => CLAIMS,
             ENQUEUE_FORMAT => ENQUEUE,
             TIMELINE_FORMAT => TIMELINE,
             HISTORY_FORMAT => HISTORY,
@@ -290,7 +294,7 @@ impl Proposal {
         let format = data.get_u8();
         let date_len = match format {
             PLAIN => 0,
-            DATED..=CLAIMS => 8,
+            DATED..=EXIT => 8,
             _ => return Err(EntryError::NewerFormat(format)),
         };
         if data.len() < HEADER_LEN - 1 + date_len {
@@ -353,6 +357,11 @@ impl Proposal {
                     convert::revoke_from_log(log::RevokeAll::decode(data)?, *kind == Kind::Release);
                 stamp = Some(stamped);
                 write.into()
+            }
+            Kind::Exit => {
+                let (exit, stamped) = convert::exit_from_log(log::Exit::decode(data)?)?;
+                stamp = Some(stamped);
+                Write::Exit(exit).into()
             }
             Kind::Break => {
                 let (claim, stamped) = convert::break_from_log(log::Break::decode(data)?);
@@ -472,6 +481,12 @@ pub(crate) fn adds(data: &Bytes) -> bool {
 /// The format of entries since which members can apply this write of this user.
 pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
     match write {
+        Write::Exit(_) => EXIT_FORMAT,
+        Write::GrantAll(leases)
+            if leases.iter().any(|lease| lease.terms.details().release_hash.is_some()) =>
+        {
+            EXIT_FORMAT
+        }
         Write::Enqueue(_) => ENQUEUE_FORMAT,
         Write::GrantAll(leases) if leases.iter().any(|lease| lease.terms.details().needs_strict_format()) => {
             STRICT_FORMAT
@@ -492,6 +507,7 @@ pub(crate) fn format_of_write(write: &Write, user: Option<&Arc<str>>) -> u32 {
 /// The same for an encoded entry.
 pub fn format_of(data: &Bytes) -> u32 {
     match data.first() {
+        Some(&EXIT) => EXIT_FORMAT,
         Some(&CLAIMS) => CLAIMS_FORMAT,
         Some(&ENQUEUE) => ENQUEUE_FORMAT,
         Some(&TIMELINE) => TIMELINE_FORMAT,

@@ -15,6 +15,7 @@
 //! | 11 | `Leadership`. After `UseFormat`, members record the timeline, and archive all expired leases. |
 //! | 12 | `Enqueue`. |
 //! | 13 | After `UseFormat`, only claims hold a resource. |
+//! | 14 | Grants with a release hash, and `Exit`. |
 //!
 //! Logs of all these formats can be replayed, but members below [`PEER_MIN`] cannot connect. So a member that is not connected counts as
 //! one of that format.
@@ -28,7 +29,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tenure_state::State;
-use tenure_state::command::{CLAIMS_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, TIMELINE_FORMAT};
+use tenure_state::command::{EXIT_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, TIMELINE_FORMAT};
 use tenure_state::ids::{MemberId, Nanos};
 
 use crate::Config;
@@ -39,7 +40,7 @@ pub const OLDEST: u32 = 1;
 /// The oldest format of the members with which this version forms a cluster.
 pub const PEER_MIN: u32 = TIMELINE_FORMAT;
 /// The format of this version.
-pub const NEWEST: u32 = CLAIMS_FORMAT;
+pub const NEWEST: u32 = EXIT_FORMAT;
 
 /// For this long after its start, a member does not refuse a write because another member has not connected yet. The write waits.
 const CONNECT_WITHIN: Nanos = Nanos::from_secs(10);

@@ -265,6 +265,8 @@ pub enum Read {
     },
     /// The prefixes that allow strict caches, and that the user may read.
     CachePrefixes,
+    /// For the server itself, which compares it with the token of a witness.
+    ReleaseHash(LeaseId),
     /// Waits until leases change their state. Any member answers from its own state.
     LeaseChanges {
         cursor: LeaseCursor,

@@ -450,6 +450,7 @@ impl Reads {
                 self.start(ticket, LongRead::LastChange(Box::new(read)));
             }
             Read::CachePrefixes => out(ticket, Ok(cache_prefixes(state, user.as_deref()))),
+            Read::ReleaseHash(id) => out(ticket, Ok(Answer::ReleaseHash(state.release_hash(id)))),
             Read::HashKv { revision } => {
                 let hash = tenure_state::HashKv { at: revision, ..Default::default() };
                 self.start(ticket, LongRead::HashKv(hash));

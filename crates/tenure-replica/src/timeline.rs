@@ -36,7 +36,7 @@ impl Kind {
     pub(crate) fn of_end(cause: &EndCause) -> Kind {
         match cause {
             EndCause::NotRenewed | EndCause::LifetimeOver | EndCause::ParentExpired => Kind::Expired,
-            EndCause::Revoked { .. } | EndCause::ParentRevoked => Kind::Revoked,
+            EndCause::Revoked { .. } | EndCause::Exited { .. } | EndCause::ParentRevoked => Kind::Revoked,
             EndCause::Released { .. } => Kind::Released,
         }
     }

@@ -156,6 +156,10 @@ pub enum EndCause {
     Released {
         reason: Arc<str>,
     },
+    /// A witness on this machine saw its process exit.
+    Exited {
+        machine: Arc<str>,
+    },
     /// The lease above it ended.
     ParentExpired,
     ParentRevoked,

@@ -14,7 +14,8 @@ use crate::auth::ROW_BYTES_MAX;
 use crate::bugs::Bug;
 use crate::caches::PrefixSet;
 use crate::command::{
-    AuthChange, BOUNDED_FORMAT, Command, Entry, LeaseStep, LeaseTerms, Put, RESERVED_FORMAT, Renewal, Write,
+    AuthChange, BOUNDED_FORMAT, Command, Entry, Exit, LeaseStep, LeaseTerms, Put, RESERVED_FORMAT, Renewal,
+    Write,
 };
 use crate::effort::Effort;
 use crate::ending::{Due, Ending};
@@ -349,6 +350,7 @@ impl State {
             Write::Release { ids, reason, renewal_ids } => {
                 return self.begin_revoke_all(ids, self.cause_of_release(ids, reason, renewal_ids), draft);
             }
+            Write::Exit(exit) => return self.begin_exit(exit, draft),
             Write::Break(claim) => self.apply_break(claim, user.map(|name| &**name), draft)?,
             Write::AllowCaches { prefix, is_allowed: true } => {
                 self.allow_caches(prefix)?;
@@ -472,6 +474,14 @@ impl State {
     ) -> Result<WorkResult, Refusal> {
         let not_found = ids.iter().copied().filter(|id| !self.leases.contains(*id)).collect();
         self.begin_end(self.leases.tops(ids), why, AfterTrees::RevokeAll { not_found }, draft)
+    }
+
+    fn begin_exit(&mut self, exit: &Exit, draft: &mut Draft) -> Result<WorkResult, Refusal> {
+        let Exit { id, release_hash, machine } = exit;
+        let (ended, not_found) =
+            [*id].into_iter().partition(|id| self.release_hash(*id) == Some(*release_hash));
+        let cause = EndCause::Exited { machine: machine.as_str().into() };
+        self.begin_end(ended, cause, AfterTrees::RevokeAll { not_found }, draft)
     }
 
     fn cause_of_release(&self, ids: &[LeaseId], reason: &str, renewal_ids: &[LeaseId]) -> EndCause {

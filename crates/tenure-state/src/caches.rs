@@ -12,7 +12,7 @@ use crate::State;
 use crate::applied::{EndCause, LeaseRow, Meta};
 use crate::bugs::Bug;
 use crate::claim::claim_key;
-use crate::command::{LeaseTerms, Op, Txn, Write};
+use crate::command::{Exit, LeaseTerms, Op, Txn, Write};
 use crate::ids::{LeaseId, Nanos};
 use crate::refusal::Refusal;
 use crate::write::Draft;
@@ -86,7 +86,9 @@ impl State {
             }
             Write::DeleteRange(delete) => named.add(prefixes, |prefix| prefix.overlaps(&delete.range)),
             Write::Txn(txn) | Write::Enqueue(txn) => add_txn(txn, prefixes, &mut named),
-            Write::Revoke { id } if !self.leases.contains(*id) => return PrefixSet::ALL,
+            Write::Revoke { id } | Write::Exit(Exit { id, .. }) if !self.leases.contains(*id) => {
+                return PrefixSet::ALL;
+            }
             Write::RevokeAll { ids, .. } | Write::Release { ids, .. }
                 if ids.iter().any(|id| !self.leases.contains(*id)) =>
             {
@@ -95,6 +97,7 @@ impl State {
             Write::Revoke { .. }
             | Write::RevokeAll { .. }
             | Write::Release { .. }
+            | Write::Exit(_)
             | Write::Grant(_)
             | Write::Renew(_)
             | Write::AllowCaches { .. }

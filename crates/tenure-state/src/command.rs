@@ -12,7 +12,7 @@ use core::fmt;
 
 use bytes::Bytes;
 
-pub use self::lease::{Break, Broken, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Renewal};
+pub use self::lease::{Break, Broken, Exit, LeaseDetails, LeaseStep, LeaseTerms, NewLease, Renewal};
 pub use self::valid::{Flaw, Valid};
 use crate::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision, WriteId};
 use crate::key::KeyRange;
@@ -126,6 +126,8 @@ pub const TIMELINE_FORMAT: u32 = 11;
 pub const ENQUEUE_FORMAT: u32 = 12;
 /// The format of entries since which only [claims](crate::claim::waits_for) hold a resource, and not all keys below it.
 pub const CLAIMS_FORMAT: u32 = 13;
+/// The format of entries since which members know release hashes and [`Write::Exit`].
+pub const EXIT_FORMAT: u32 = 14;
 
 impl From<Write> for Command {
     fn from(write: Write) -> Command {
@@ -172,6 +174,8 @@ pub enum Write {
         /// In ascending order.
         renewal_ids: Vec<LeaseId>,
     },
+    /// Releases a lease whose process has exited. The hash of its release token replaces all permissions.
+    Exit(Exit),
     /// Deletes a claim, and notes this in its lease.
     Break(Break),
     /// Allows strict caches of a prefix, or forbids them and revokes their leases.

@@ -38,7 +38,13 @@ impl EndCause {
     }
 
     pub fn is_revoke(&self) -> bool {
-        matches!(self, EndCause::Revoked { .. } | EndCause::Released { .. } | EndCause::ParentRevoked)
+        matches!(
+            self,
+            EndCause::Revoked { .. }
+                | EndCause::Released { .. }
+                | EndCause::Exited { .. }
+                | EndCause::ParentRevoked
+        )
     }
 }
 
@@ -130,6 +136,7 @@ impl EndedLease {
             EndCause::ParentExpired => (4, ""),
             EndCause::ParentRevoked => (5, ""),
             EndCause::Released { reason } => (6, &**reason),
+            EndCause::Exited { machine } => (7, &**machine),
         };
         for number in [
             *number,

@@ -141,6 +141,7 @@ fn feed_details(details: &LeaseDetails, feed: &mut dyn FnMut(&[u8])) {
         reserved,
         renewal_id,
         cache_prefix,
+        release_hash,
         broken,
     } = details;
     for number in [grace.0, lifetime.0, u64::from(*forget) | (u64::from(*reserved) << 1)] {
@@ -150,6 +151,9 @@ fn feed_details(details: &LeaseDetails, feed: &mut dyn FnMut(&[u8])) {
     if details.needs_strict_format() {
         feed(&renewal_id.0.to_le_bytes());
         feed_texts([cache_prefix.as_deref().unwrap_or_default()], feed);
+    }
+    if let Some(hash) = release_hash {
+        feed(&hash.0);
     }
     if let Some(Broken { resource, token, reason, by, at }) = broken.as_deref() {
         feed(&token.0.to_le_bytes());

@@ -92,6 +92,7 @@ impl Forecast {
             }
             Write::Revoke { id } => self.doubted.extend([id]),
             Write::RevokeAll { ids, .. } | Write::Release { ids, .. } => self.doubted.extend(ids),
+            Write::Exit(exit) => self.doubted.extend([exit.id]),
             Write::Break(broken) => {
                 self.add_key(&claim_key(&broken.resource, broken.lease));
                 broken.notice().iter().for_each(|put| self.add_key(&put.key));

@@ -73,8 +73,9 @@ impl State {
         let terms = granted_to(user, terms);
         let LeaseTerms { id, ttl, .. } = terms;
         if let Some(row) = self.leases.get(id) {
-            // The note about a broken claim is not from the grant.
-            let details = LeaseDetails { broken: None, ..row.terms.details().clone() };
+            // The note about a broken claim is not from the grant. A first attempt can lack the hash, because of an older member.
+            let release_hash = terms.details().release_hash;
+            let details = LeaseDetails { broken: None, release_hash, ..row.terms.details().clone() };
             let is_same = row.terms.with(details) == terms;
             return if is_same { Ok(Granted { id, ttl, existed: true }) } else { Err(Refusal::LeaseDiffers) };
         }

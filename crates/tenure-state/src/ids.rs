@@ -19,6 +19,10 @@ pub struct WriteId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WriteDigest(pub [u8; 16]);
 
+/// The start of the hash of a *release token*, with which a witness ends a lease whose process has exited.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReleaseHash(pub [u8; 16]);
+
 /// A time span or a reading of the lease clock, in nanoseconds.
 ///
 /// The lease clock is replicated state. Only log entries advance it.

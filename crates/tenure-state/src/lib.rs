@@ -349,6 +349,10 @@ impl State {
         self.leases.timing(id)
     }
 
+    pub fn release_hash(&self, id: LeaseId) -> Option<ids::ReleaseHash> {
+        self.leases.terms(id)?.details().release_hash
+    }
+
     /// The lease that a renewal of this ID means: the one with this [renewal ID](command::LeaseDetails::renewal_id), if there is one.
     pub fn resolve_renewal(&self, id: LeaseId) -> LeaseId {
         self.leases.resolve(id)

@@ -102,6 +102,7 @@ fn needs(state: &State, write: &Write) -> Vec<Need> {
         Write::AllowCaches { prefix, is_allowed: _ } => {
             needs.push(Need::Write(KeyRange::prefix(prefix.clone())))
         }
+        Write::Exit(_) => {}
         Write::Auth(change) if change.is_login() => {}
         Write::Compact { .. } | Write::Alarm { .. } | Write::Member(_) | Write::Auth(_) => {
             needs.push(Need::Root);
@@ -182,6 +183,8 @@ fn needs_no_user(write: &Write) -> bool {
         Write::Compact { .. } => true,
         // A client that is logging in is not authenticated yet.
         Write::Auth(change) => change.is_login(),
+        // A witness has no login.
+        Write::Exit(_) => true,
         Write::Put(_)
         | Write::DeleteRange(_)
         | Write::Txn(_)

@@ -173,6 +173,7 @@ fn changes_data(write: &Write) -> bool {
         | Write::Revoke { .. }
         | Write::RevokeAll { .. }
         | Write::Release { .. }
+        | Write::Exit(_)
         | Write::Break(_)
         | Write::AllowCaches { .. } => true,
         Write::Txn(txn) | Write::Enqueue(txn) => !txn.is_read_only(),
@@ -196,6 +197,7 @@ pub fn cost(write: &Write) -> u64 {
         | Write::Revoke { .. }
         | Write::RevokeAll { .. }
         | Write::Release { .. }
+        | Write::Exit(_)
         // The prefixes that allow caches are few.
         | Write::AllowCaches { .. }
         | Write::Alarm { .. }

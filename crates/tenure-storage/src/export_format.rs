@@ -165,7 +165,7 @@ impl LeaseLine {
     pub fn of(row: &LeaseRow, remaining: Nanos, clock: Nanos) -> LeaseLine {
         let LeaseRow { terms, deadline, base, granted_at, depth: _ } = row;
         let LeaseTerms { id, ttl, parent, details: _ } = terms;
-        // Like the ended leases, a broken claim is only history.
+        // Like the ended leases, a broken claim is only history. Without its release hash, a lease lasts for its TTL.
         let LeaseDetails {
             holder,
             user,
@@ -176,6 +176,7 @@ impl LeaseLine {
             reserved,
             renewal_id,
             cache_prefix: _,
+            release_hash: _,
             broken: _,
         } = terms.details();
         let remaining_ms = remaining.as_millis();
@@ -240,6 +241,7 @@ impl LeaseLine {
             reserved,
             renewal_id: renewal_id.map_or(Ok(LeaseId::NONE), |id| lease_id("renewal_id", &id))?,
             cache_prefix: None,
+            release_hash: None,
             broken: None,
         };
         let terms = LeaseTerms {

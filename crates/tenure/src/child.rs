@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! tenure            renews the lease, and passes on signals
-//! ├─ 2 witnesses    tell which signals have reached the command directly
+//! ├─ 2 probes       tell which signals have reached the command directly
 //! └─ supervisor     adopts all processes of the command; has its own session
 //!    └─ command     stays in the process group of tenure, so terminals and pipelines work
 //! ```
 //!
 //! `tenure` and the supervisor both know the command's deadline. Each kills the command if the other one is killed, or cannot run in time.
+//! If `tenure` was killed, the supervisor then ends its lease.
 //!
 //! Only Linux lets the supervisor adopt orphans. Other systems find them by their process group. So there, the command shares the group of
 //! the supervisor, unless it needs the terminal. The supervisor reads the whole process table to find them.
@@ -18,7 +19,7 @@
 //! - A signal for `tenure` alone goes to the command, but not to its children. If the command has created its own process group, `tenure`
 //!   forwards group signals to it. SIGSTOP, SIGTTIN, SIGTTOU, SIGPIPE and SIGCHLD are not passed on.
 //! - Signals that are ignored when `tenure` starts are also ignored in the command, except SIGPIPE.
-//! - Without `/bin/sh`, there are no witnesses. Then signals that do not come from the terminal may arrive twice.
+//! - Without `/bin/sh`, there are no probes. Then signals that do not come from the terminal may arrive twice.
 //! - If a command pauses only itself, `tenure` keeps renewing. Blocked output delays neither renewals nor the stopping of a command.
 //! - `tenure` leaves alone the processes that it has inherited, such as the logger of a start script. But if the supervisor is killed,
 //!   `tenure` cannot tell the command's processes from other orphans. So it kills all orphans that started after the supervisor.
@@ -29,6 +30,7 @@ mod kill;
 pub mod processes;
 mod protocol;
 mod relay;
+mod signal_probes;
 mod signals;
 mod supervise;
 mod sys;
@@ -36,7 +38,7 @@ mod witness;
 
 use std::{
     ffi::{OsStr, OsString},
-    io,
+    io::{self, Write},
     os::{fd::AsRawFd, unix::net, unix::process::ExitStatusExt},
     process::ExitStatus,
     time::Duration,
@@ -48,6 +50,7 @@ use rustix::{
     process::Signal,
     termios::{OptionalActions, Termios, tcgetattr, tcsetattr},
 };
+use tenure_client::witness::ReleaseToken;
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
     net::{
@@ -55,19 +58,21 @@ use tokio::{
         unix::{OwnedReadHalf, OwnedWriteHalf},
     },
     process,
+    sync::watch,
     time::{Instant, sleep, sleep_until},
 };
 
 use self::{
     kill::Killer,
     processes::Process,
-    protocol::{Deadline, Report},
+    protocol::{Deadline, Order, Report},
     relay::Relay,
-    witness::Witnesses,
+    signal_probes::SignalProbes,
 };
 pub use self::{
     signals::{Signals, die_if_interrupted, die_of, is_nohup, is_stop},
     supervise::supervise,
+    witness::Witness,
 };
 use crate::{os, print};
 
@@ -99,10 +104,11 @@ pub struct Options<'a> {
     leftovers: Leftovers,
     time_left: Option<TimeLeft>,
     has_own_group: bool,
+    witness: Option<&'a Witness>,
     supervisor: process::Command,
 }
 
-impl Options<'_> {
+impl<'a> Options<'a> {
     pub fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.supervisor.env(name, value);
         self
@@ -111,6 +117,12 @@ impl Options<'_> {
     /// Kills the command when no time is left, even if this process is paused then. `time_left` is called again and again.
     pub fn deadline(mut self, time_left: impl Fn() -> Duration + 'static) -> Self {
         self.time_left = Some(Box::new(time_left));
+        self
+    }
+
+    /// Lets the supervisor end the lease of [`Witness::client`] if this process is killed.
+    pub fn witness(mut self, witness: &'a Witness) -> Self {
+        self.witness = Some(witness);
         self
     }
 
@@ -125,26 +137,32 @@ impl Options<'_> {
     ///
     /// Cancel-safe: the command starts in the last poll.
     pub async fn start(self) -> Result<Child> {
-        let Options { command, leftovers, time_left, has_own_group, mut supervisor } = self;
+        let Options { command, leftovers, time_left, has_own_group, witness, mut supervisor } = self;
         ensure!(
             time_left.is_none() || processes::are_visible(),
             "cannot supervise the command, because {}",
             os::WHY_INVISIBLE
         );
         // Notes about the command come before its own output.
-        let (witnesses, ()) = tokio::join!(Witnesses::start(), print::notes::written());
+        let (probes, ()) = tokio::join!(SignalProbes::start(), print::notes::written());
         os::adopt_orphans()?;
 
         if (has_own_group || !os::ADOPTS_ORPHANS) && !Process::own().is_in_foreground {
             supervisor.process_group(0);
         }
         let terminal = tcgetattr(io::stdin()).ok().filter(|_| Process::own().is_in_foreground);
-        let (ours, theirs) = net::UnixStream::pair()?;
+        let (mut ours, theirs) = net::UnixStream::pair()?;
+        let mut tokens = witness.map_or_else(|| watch::channel(None).1, |witness| witness.tokens.subscribe());
+        // Unlike arguments, the socket hides the token from other users.
+        ours.write_all(
+            &Order { deadline: time_left.as_ref().map(Deadline::after), token: *tokens.borrow_and_update() }
+                .to_bytes(),
+        )?;
         ours.set_nonblocking(true)?;
         let (reports, control) = UnixStream::from_std(ours)?.into_split();
         fcntl_setfd(&theirs, FdFlags::empty())?;
         supervisor.arg("supervise").arg(format!("--control={}", theirs.as_raw_fd()));
-        supervisor.args(time_left.as_ref().map(|left| format!("--deadline={}", Deadline::after(left).0)));
+        supervisor.args(witness.iter().flat_map(|witness| &witness.args));
         supervisor.args(match leftovers {
             Leftovers::Await => None,
             Leftovers::Kill => Some(format!("--kill-leftovers-after-ms={}", LEFTOVERS_MAX.as_millis())),
@@ -155,12 +173,13 @@ impl Options<'_> {
 
         let supervisor = Process::with_id(handle.id().expect("nothing has waited for it").cast_signed());
         Ok(Child {
-            relay: Relay::start(supervisor.id, witnesses),
+            relay: Relay::start(supervisor.id, probes),
             supervisor,
             handle,
             reports: BufReader::new(reports).lines(),
             control: Some(control),
             time_left,
+            tokens,
             tick_at: Instant::now(),
             killer: Killer::default(),
             terminal,
@@ -201,6 +220,7 @@ pub struct Child {
     control: Option<OwnedWriteHalf>,
     relay: Relay,
     time_left: Option<TimeLeft>,
+    tokens: watch::Receiver<Option<ReleaseToken>>,
     tick_at: Instant,
     killer: Killer,
     /// The terminal's settings before the command. A command that is killed cannot restore them.
@@ -220,6 +240,7 @@ impl Child {
             leftovers,
             time_left: None,
             has_own_group: false,
+            witness: None,
             supervisor: process::Command::new(os::own_program()),
         }
     }
@@ -256,6 +277,10 @@ impl Child {
                 biased;
                 () = sleep_until(self.tick_at), if self.handle.id().is_some() => {
                     self.tick();
+                    None
+                }
+                Ok(()) = self.tokens.changed() => {
+                    self.tick_at = Instant::now();
                     None
                 }
                 signal = signals.any() => {
@@ -316,13 +341,18 @@ impl Child {
 
     fn tick(&mut self) {
         let mut pause = TICK_MAX;
-        if let (Some(time_left), Some(control)) = (&self.time_left, &self.control) {
-            let deadline = Deadline::after(time_left);
-            // If this fails, the supervisor keeps an earlier deadline.
-            let _ = control.try_write(&deadline.0.to_ne_bytes());
-            pause = (deadline.remaining() / 4).clamp(TICK_MIN, TICK_MAX);
-            if deadline.remaining().is_zero() {
-                self.control = None;
+        if let Some(control) = &self.control {
+            let order = Order {
+                deadline: self.time_left.as_ref().map(Deadline::after),
+                token: *self.tokens.borrow(),
+            };
+            // If this fails, the supervisor keeps an earlier order.
+            let _ = control.try_write(&order.to_bytes());
+            if let Some(deadline) = order.deadline {
+                pause = (deadline.remaining() / 4).clamp(TICK_MIN, TICK_MAX);
+                if deadline.remaining().is_zero() {
+                    self.control = None;
+                }
             }
         }
         if self.control.is_none() {

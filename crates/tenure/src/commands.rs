@@ -76,7 +76,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
         Command::Serve(args) => return serve::run(Verb::Serve, args.flags),
         Command::Dev(args) => return serve::run(Verb::Dev, args.flags),
         Command::Bench(bench) => return bench::run(&bench, &cli.global, out),
-        Command::Supervise(args) => return child::supervise(&args),
+        Command::Supervise(args) => return child::supervise(&args, &cli.global),
         other => other,
     };
     // The commands above handle signals themselves.
@@ -100,6 +100,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
     }
     let time_limit = cli.global.command_timeout().map_err(Failure::Usage)?;
     let client = cli.global.client(&cli.global.endpoints(), time_limit)?;
+    let witness = child::Witness::new(&cli.global);
     // The client has one connection and mostly waits for it, so one thread is enough.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.spawn(child::init::reap_orphans());
@@ -114,14 +115,14 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             Command::Watch(watch) => while_read(watch::watch(&client, watch, out)).await,
             Command::Compact(compact) => kv::compact(&client, &compact, out).await,
             Command::Lease(lease) => lease::lease(&client, lease, out).await,
-            Command::Lock(lock) => lock::lock(&client, lock, out).await,
-            Command::Elect(elect) => lock::elect(&client, elect, out).await,
+            Command::Lock(lock) => lock::lock(&client, &witness, lock, out).await,
+            Command::Elect(elect) => lock::elect(&client, &witness, elect, out).await,
             Command::Explain(args) => explain::explain(&client, args, out).await,
             Command::Cache(command) => cache::cache(&client, command, out).await,
             Command::Config(command) => config::config(&client, command, out).await,
-            Command::Cron(command) => cron::cron(&client, command, out).await,
+            Command::Cron(command) => cron::cron(&client, &witness, command, out).await,
             Command::Session(command) => session::session(&client, command, out).await,
-            Command::Service(service) => service::service(&client, service, out).await,
+            Command::Service(service) => service::service(&client, &witness, service, out).await,
             Command::Status(_) => status::status(&client, out).await,
             Command::Events(args) => while_read(events::events(&client, &args, out)).await,
             Command::Problems(_) => problems::problems(&client, out).await,

@@ -3,7 +3,7 @@
 mod login;
 mod tls;
 
-use std::{env, time::Duration};
+use std::{env, ffi::OsString, time::Duration};
 
 use anyhow::Result;
 use clap::Args;
@@ -115,6 +115,15 @@ impl Global {
             Some(tls) => Client::with_tls(endpoints, options, tls)?,
             None => Client::new(endpoints, options)?,
         })
+    }
+
+    /// The options with which another `tenure` reaches the same cluster, without a login. It inherits the variables.
+    pub fn connection_args(&self) -> Vec<OsString> {
+        let times = [("--command-timeout", self.command_timeout), ("--dial-timeout", self.dial_timeout)];
+        let times =
+            times.into_iter().filter_map(|(flag, time)| Some(format!("{flag}={}ms", time?.as_millis())));
+        let endpoints = format!("--endpoints={}", self.endpoints().join(","));
+        times.chain([endpoints]).map(OsString::from).chain(self.tls.args()).collect()
     }
 
     pub fn endpoints(&self) -> Vec<String> {

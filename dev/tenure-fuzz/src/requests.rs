@@ -74,6 +74,7 @@ pub(crate) fn apply(data: &[u8]) {
                                 | Write::Renew(_)
                                 | Write::RevokeAll { .. }
                                 | Write::Release { .. }
+                                | Write::Exit(_)
                                 | Write::Break(_)
                         ) || matches!(&write, Write::Txn(txn) if txn.compares_lease());
                         let stamp = is_stamped.then_some(Stamp { term, clock });

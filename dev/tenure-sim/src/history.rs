@@ -426,6 +426,7 @@ impl History {
                 && op.may_have_happened()
                 && match &op.ask {
                     Ask::Write(Write::Revoke { id }) => *id == life.id,
+                    Ask::Write(Write::Exit(exit)) => exit.id == life.id,
                     Ask::Write(Write::RevokeAll { ids, .. } | Write::Release { ids, .. }) => {
                         ids.contains(&life.id)
                     }

@@ -297,6 +297,20 @@ impl<'a> Evidence<'a> {
                         say(*id, 0, if not_found.contains(id) { Said::Gone } else { revoked });
                     }
                 }
+                (
+                    Ask::Write(Write::Exit(exit)),
+                    Some((_, Answer::Applied(Reply::RevokeAll { not_found, revision }))),
+                ) => {
+                    say(
+                        exit.id,
+                        0,
+                        if not_found.is_empty() {
+                            Said::Revoked { revision: revision.0 }
+                        } else {
+                            Said::Gone
+                        },
+                    );
+                }
                 (Ask::Write(Write::Grant(terms)), None) if op.is_unknown() => {
                     say(terms.id, 0, Said::MaybeAcked);
                 }

@@ -127,6 +127,10 @@ func configure() (clientv3.Config, []tenure.Option) {
 	flag.StringVar(&files.Key, "key", "", "the key of that certificate")
 	user, password := flag.String("user", "", "log in as this user"), flag.String("password", "", "password of the user")
 	var options []tenure.Option
+	flag.Func("release-on-exit", "true lets the agent end the sessions", func(string) error {
+		options = append(options, tenure.WithReleaseOnExit())
+		return nil
+	})
 	flag.Func("close-timeout-ms", "how long closing waits for leaders", func(text string) error {
 		ms, err := strconv.ParseInt(text, 10, 64)
 		options = append(options, tenure.WithCloseTimeout(millis(ms)))

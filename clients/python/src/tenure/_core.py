@@ -41,10 +41,15 @@ class Cores:
     """The cores of one client. Each process starts its own with its first call."""
 
     def __init__(
-        self, endpoints: Sequence[Endpoint], login: tuple[str, str] | None, timeout: float, close_timeout: float
+        self,
+        endpoints: Sequence[Endpoint],
+        login: tuple[str, str] | None,
+        timeout: float,
+        close_timeout: float,
+        release_on_exit: bool,
     ) -> None:
         self.endpoints, self.login, self.timeout = endpoints, login, timeout
-        self.close_timeout = close_timeout
+        self.close_timeout, self.release_on_exit = close_timeout, release_on_exit
         # A forked process keeps those of its ancestors, because their finalizers would use shared sockets.
         self._by_pid: dict[int, Core] = {}
         self._is_closed = False
@@ -155,7 +160,8 @@ class Core:
 
     def grant_spec(self, spec: LeaseSpec) -> GrantSpec:
         new = new_lease(spec, self.holder)
-        return GrantSpec(new, None if spec.parent is None else self.lease_of(spec.parent), adaptation(spec))
+        grant_spec = GrantSpec(new, None if spec.parent is None else self.lease_of(spec.parent), adaptation(spec))
+        return grant_spec.witnessed(waits_for_lock=True) if self.family.release_on_exit else grant_spec
 
     def grant_spec_factory(self, spec: LeaseSpec) -> Callable[[], GrantSpec]:
         """For work that may need several leases, one after another. It checks the arguments at once."""
@@ -241,7 +247,7 @@ class Core:
             raise InvalidArgument("a strict cache needs a prefix that is not empty")
 
         def grant_spec() -> GrantSpec:
-            return GrantSpec(wire.NewLease(holder=self.holder, holder_only=True, cache_prefix=encoded))
+            return GrantSpec(wire.NewLease(holder=self.holder, holder_only=True, cache_prefix=encoded)).witnessed()
 
         return Mirror(self.watches, prefix, max_age, StrictLease(self.leases, self._confirmations, grant_spec))
 

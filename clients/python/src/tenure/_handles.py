@@ -92,6 +92,7 @@ class ClientBase:
         password: str | None = None,
         timeout: float = 5,
         close_timeout: float = 10,
+        release_on_exit: bool = False,
     ) -> None:
         """Starts its thread and connects with the first call.
 
@@ -99,14 +100,21 @@ class ClientBase:
         TENURE_CACERT, TENURE_CERT and TENURE_CERT_KEY. These files do not apply if you pass `tls`, or if an endpoint
         starts with `http://` or `unix:`. `timeout` is how many seconds a call tries to reach the cluster.
         `close_timeout` is how long `close` waits for work that holds a lock.
+
+        `release_on_exit` declares that the work under this client's locks and leaderships ends with the process, or is
+        fenced. If the process exits or is killed, the agent on its machine ends their sessions at once, so others need not
+        wait for the TTL. Do not use it if work can outlive the process, such as a child process, or a write that a
+        database may still commit.
         """
+        if not isinstance(release_on_exit, bool):
+            raise InvalidArgument(f"release_on_exit must be True or False, not {release_on_exit!r}")
         login = (user, password) if isinstance(user, str) and isinstance(password, str) else None
         if login is None and (user, password) != (None, None):
             raise InvalidArgument("pass both `user` and `password` as strings, or neither")
         login = login and (arguments.text("user", login[0]), arguments.text("password", login[1]))
         arguments.milliseconds("timeout", timeout, 0.001)
         close_timeout = arguments.seconds("close_timeout", close_timeout)
-        self._cores = Cores(endpoint.parse(endpoints, tls), login, timeout, close_timeout)
+        self._cores = Cores(endpoint.parse(endpoints, tls), login, timeout, close_timeout, release_on_exit)
         if endpoints is None or redirect.is_in_environment(self._cores):
             redirect.add(self._cores)
 

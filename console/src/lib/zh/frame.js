@@ -73,6 +73,7 @@ export const FRAME = {
   '(broken)': '（已被强制释放）',
   Renewals: '续约',
   'only with its secret': '必须提供其密钥',
+  'its process exited on {machine}': '其进程已在 {machine} 上退出',
   'released by its holder': '被持有者释放',
   Live: '存活',
   Late: '宽限期中',

@@ -69,6 +69,7 @@ fn connect() -> Result<Client, ClientError> {
         }
         None => Client::new(endpoints.split(','), Options::default())?,
     };
+    let client = if flag("--release-on-exit").is_some() { client.release_on_exit() } else { client };
     match flag("--user").zip(flag("--password")) {
         Some((user, password)) => client.with_login(Login::password(user, password)),
         None => Ok(client),

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use tenure_client::{
     Client, ClientError, Deadline, Grant, GroupLease, Hold, KeepAlive, LeaseGroup, LeaseId, Loss,
     leases::{Cause, Lease as Row, ListRequest, NewLease, State},
+    witness::{Proof, Witnessed},
 };
 
 use super::{
@@ -39,6 +40,7 @@ pub(super) struct Protection {
 pub(super) enum Lease {
     Grouped {
         lease: GroupLease,
+        _witnessed: Witnessed,
         is_lost: bool,
         /// An earlier process has granted it with another TTL or grace period.
         has_other_terms: bool,
@@ -88,6 +90,7 @@ impl Lease {
         ttl: Duration,
         grace: Duration,
         Protection { is_holder_only: holder_only, is_reserved: reserved }: Protection,
+        proof: Option<Proof>,
     ) -> Result<Lease, ClientError> {
         let holder = name.to_string();
         let lease = NewLease {
@@ -98,7 +101,8 @@ impl Lease {
             reserved,
             ..NewLease::default()
         };
-        Ok(Lease::keep(client, group, &client.grant_any(lease).await?, false))
+        let (grant, witnessed) = client.grant_witnessed(lease, proof).await?;
+        Ok(Lease::keep(client, group, &grant, witnessed, false))
     }
 
     /// Renews the lease of an earlier registration from now on, or says why it has ended.
@@ -122,13 +126,25 @@ impl Lease {
             }
             Some(grant) => {
                 let terms = (!grant.uses_etcd_api).then_some((grant.lease.ttl_ms, grant.lease.grace_ms));
-                Ok(Ok(Lease::keep(client, group, &grant, terms != Some((ms(ttl), ms(grace))))))
+                Ok(Ok(Lease::keep(
+                    client,
+                    group,
+                    &grant,
+                    Witnessed::default(),
+                    terms != Some((ms(ttl), ms(grace))),
+                )))
             }
             None => Ok(Err(End::of_lease(client, id).await?.unwrap_or_else(End::expired))),
         }
     }
 
-    fn keep(client: &Client, group: &LeaseGroup, grant: &Grant, has_other_terms: bool) -> Lease {
+    fn keep(
+        client: &Client,
+        group: &LeaseGroup,
+        grant: &Grant,
+        witnessed: Witnessed,
+        has_other_terms: bool,
+    ) -> Lease {
         if grant.uses_etcd_api {
             return Lease::Single {
                 lease: Box::new(client.hold(grant, None)),
@@ -136,7 +152,7 @@ impl Lease {
                 end: None,
             };
         }
-        Lease::Grouped { lease: group.keep(grant), is_lost: false, has_other_terms }
+        Lease::Grouped { lease: group.keep(grant), _witnessed: witnessed, is_lost: false, has_other_terms }
     }
 
     /// Lets the gate hold back its renewals. etcd's leases need none, because they are never late.

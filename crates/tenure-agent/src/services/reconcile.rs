@@ -8,7 +8,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use futures_util::future::OptionFuture;
 use tenure_client::{
     Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Txn, etcdserverpb::RequestOp,
-    mvccpb::KeyValue,
+    mvccpb::KeyValue, witness::Proof,
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -17,7 +17,7 @@ use super::{
     check_state::{self, CheckState},
     gate::RenewalGate,
     health::{CheckTask, Checks, Verdict},
-    instance::{Health, InstanceName, Record},
+    instance::{Health, InstanceName, Record, endpoint},
     key_poll::KeyPoll,
     late,
     lease::{self, DEREGISTERED, End, Lease},
@@ -354,10 +354,24 @@ impl Registrar {
     }
 
     async fn grant(&mut self) -> Result<LeaseId, ClientError> {
-        let lease =
-            Lease::grant(&self.client, &self.group, &self.name, self.ttl, self.grace, self.protection)
-                .await?;
+        let lease = Lease::grant(
+            &self.client,
+            &self.group,
+            &self.name,
+            self.ttl,
+            self.grace,
+            self.protection,
+            self.proof(),
+        )
+        .await?;
         Ok(self.lease.insert(lease.behind(&self.gate)).id())
+    }
+
+    /// The workers of a server can outlive its process, so the port must be closed too. The agent's instances outlive the agent.
+    fn proof(&self) -> Option<Proof> {
+        let StatusSink::Library(_) = self.status_sink else { return None };
+        let Record { address, port, .. } = Value::decode(&self.value, &self.name.id).record;
+        Some(port.map_or(Proof::AllProcesses, |port| Proof::ClosedPort(endpoint(&address, port))))
     }
 
     fn report_status(&mut self, status: Status) {

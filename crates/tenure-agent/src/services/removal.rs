@@ -56,6 +56,7 @@ impl Removal {
             let end = lease.end.clone()?;
             let why = match end.reason.as_str() {
                 _ if lease.state() == State::Expired => Why::Expired,
+                _ if !end.exited_on.is_empty() => Why::ProcessFailed,
                 DROPPED => Why::ChecksFailed,
                 FAILED => Why::ProcessFailed,
                 DEREGISTERED => Why::Deregistered,

@@ -26,6 +26,7 @@ use crate::{
     leases::{Grant, NewLease, Renewals, State, ttl_ms},
     panics::log,
     renew::{RENEWALS_PER_TTL, keep_alive::renew_after},
+    witness::{Proof, Witnessed},
 };
 
 const TTL: Duration = Duration::from_secs(2);
@@ -47,7 +48,8 @@ impl CacheOptions {
     /// shown in lists of leases. The prefix must [allow](crate::Client::allow_caches) this.
     ///
     /// Reads come from memory while the cache holds its lease. Otherwise they ask the cluster, and fail if it does not answer.
-    /// [`CacheOptions::max_stale`] does not apply to them. If the process crashes or hangs, writes to the prefix wait for up to 2 s.
+    /// [`CacheOptions::max_stale`] does not apply to them. If the process hangs, writes to the prefix wait for up to 2 s. So they do
+    /// after a crash, unless an agent runs on its machine.
     ///
     /// ```no_run
     /// # async fn demo(client: tenure_client::Client) -> Result<(), tenure_client::ClientError> {
@@ -96,6 +98,7 @@ pub(super) enum LeaseState {
 #[derive(Clone)]
 pub(super) struct StrictLease {
     granted: Arc<Grant>,
+    _witnessed: Arc<Witnessed>,
     /// When the grant was answered. An earlier copy may be of data that a restore has replaced.
     since: Moment,
     /// The last grant or renewal gives this deadline to a copy that has reached this revision.
@@ -157,12 +160,13 @@ impl Mirror {
             return Err(ClientError::Server { code: tonic::Code::InvalidArgument, message: message.into() });
         }
         let _granting = self.granting.lock().await;
-        let granted =
-            self.client.grant_lease(NewLease { ttl_ms, holder, cache_prefix, ..NewLease::default() });
-        let granted = Arc::new(granted.await?);
+        let lease = NewLease { ttl_ms, holder, cache_prefix, ..NewLease::default() };
+        let (granted, witnessed) = self.client.grant_witnessed(lease, Some(Proof::Exit)).await?;
+        let granted = Arc::new(granted);
         let offer = (granted.deadline, granted.lease.cache_revision);
         let leased = StrictLease {
             granted: Arc::clone(&granted),
+            _witnessed: Arc::new(witnessed),
             since: Moment::now(),
             offer,
             until: Deadline::PASSED,
@@ -313,7 +317,13 @@ mod tests {
             lease: Lease::default(),
             uses_etcd_api: false,
         });
-        let lease = StrictLease { granted, since, offer: (deadline, 5), until: Deadline::PASSED };
+        let lease = StrictLease {
+            granted,
+            _witnessed: Arc::default(),
+            since,
+            offer: (deadline, 5),
+            until: Deadline::PASSED,
+        };
         let lease_state = LeaseState::Leased(lease);
         Copy { cluster_id: 1, revision: 5, loaded_at: since, lease_state, ..Copy::empty(false) }
     }

@@ -35,6 +35,7 @@ use crate::{
         loss::Loss,
     },
     used_tokens::UsedTokens,
+    witness::{Proof, Witnessed},
 };
 
 const TTL: Duration = Duration::from_secs(10);
@@ -49,6 +50,7 @@ struct Inner {
     owner: Arc<Owner>,
     alive: KeepAlive,
     grant: Grant,
+    witnessed: Arc<Witnessed>,
     is_detached: AtomicBool,
     phase: watch::Sender<Phase>,
     /// Each piece of work under one of the session's locks has a receiver, so `close` can wait until there is none.
@@ -191,18 +193,19 @@ impl SessionOptions {
             holder_only: self.holder_only,
             ..NewLease::default()
         };
-        let grant = self.client.grant_any(lease).await?;
-        Ok(self.hold(grant))
+        let proof = self.client.releases_on_exit.then_some(Proof::Exit);
+        let (grant, witnessed) = self.client.grant_witnessed(lease, proof).await?;
+        Ok(self.hold(grant, witnessed))
     }
 
     /// Continues a session that another process has detached; see [`Session::detach`]. For a holder-only session, use a client
     /// [with its secret](Client::with_lease_secret).
     pub async fn resume(self, id: LeaseId) -> Result<Session, ClientError> {
         let grant = self.client.renew_any(&[id]).await?.pop().ok_or(ClientError::LeaseNotFound { id })?;
-        Ok(self.hold(grant))
+        Ok(self.hold(grant, Witnessed::default()))
     }
 
-    fn hold(self, grant: Grant) -> Session {
+    fn hold(self, grant: Grant, witnessed: Witnessed) -> Session {
         let alive = self.client.hold_while(&grant, self.limits, self.check);
         let (entry_queues, use_queues, key_queues, used_tokens) = Default::default();
         let owner = Arc::new(Owner {
@@ -219,6 +222,7 @@ impl SessionOptions {
             alive,
             lock_wait: Mutex::default(),
             grant,
+            witnessed: Arc::new(witnessed),
             is_detached: AtomicBool::new(false),
             phase: watch::Sender::default(),
             work: watch::Sender::default(),
@@ -290,6 +294,7 @@ impl Session {
     /// Renews the session a last time. It ends after its TTL, whatever happens to this process, and its locks with it. This makes locks of a
     /// fixed duration.
     pub fn stop_renewing(&self) {
+        self.0.witnessed.cancel();
         self.0.alive.renew_last();
     }
 
@@ -343,13 +348,14 @@ impl Session {
     /// # }
     /// ```
     pub async fn recover(&self) -> Result<Session, ClientError> {
-        let Inner { owner, alive, grant, orphans, is_detached, .. } = &*self.0;
+        let Inner { owner, alive, grant, witnessed, orphans, is_detached, .. } = &*self.0;
         let alive = alive.recover().await?;
         let is_detached = AtomicBool::new(is_detached.load(Ordering::Relaxed));
         Ok(Session(Arc::new(Inner {
             owner: Arc::clone(owner),
             alive,
             grant: grant.clone(),
+            witnessed: Arc::clone(witnessed),
             is_detached,
             phase: watch::Sender::default(),
             work: watch::Sender::default(),
@@ -392,17 +398,19 @@ impl Session {
     }
 
     pub(super) async fn release(&self) -> Result<(), ClientError> {
-        self.client().release_any(&self.0.grant, "").await
+        self.client().release_any(&self.0.grant, "").await.inspect(|()| self.0.witnessed.cancel())
     }
 
     /// Keeps the lease when this process ends. Another process can [resume](SessionOptions::resume) it within its TTL.
     pub fn detach(self) -> LeaseId {
+        self.0.witnessed.cancel();
         self.0.is_detached.store(true, Ordering::Relaxed);
         self.id()
     }
 
     /// Lets the lease expire with its locks, because their work may still run. The session is lost from now on.
     pub(crate) fn abandon(&self) {
+        self.0.witnessed.cancel();
         self.0.orphans.stop_deleting();
         self.0.alive.stop();
     }
@@ -486,7 +494,9 @@ impl Drop for Inner {
         {
             let client = self.owner.client.clone();
             let grant = self.grant.clone();
-            runtime.spawn(async move { client.release_any(&grant, "").await });
+            let witnessed = Arc::clone(&self.witnessed);
+            runtime
+                .spawn(async move { client.release_any(&grant, "").await.inspect(|()| witnessed.cancel()) });
         }
     }
 }

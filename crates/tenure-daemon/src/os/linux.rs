@@ -1,16 +1,20 @@
-//! UDP replies on Linux. A reply comes from the address to which the request was sent, because clients ignore other replies.
+//! UDP replies and the peers of Unix sockets on Linux. A reply comes from the address to which the request was sent, because clients ignore
+//! other replies.
 
-#![expect(unsafe_code, reason = "std, rustix and socket2 have no functions for IP_PKTINFO")]
+#![expect(unsafe_code, reason = "std, rustix and socket2 have no functions for IP_PKTINFO and SO_PEERPIDFD")]
 
 use std::{
     io::{self, IoSlice},
     mem,
     net::Ipv6Addr,
-    os::fd::AsRawFd,
+    os::fd::{AsRawFd, FromRawFd, OwnedFd},
 };
 
 use socket2::{MsgHdr, SockAddr, SockRef};
-use tokio::{io::Interest, net::UdpSocket};
+use tokio::{
+    io::{Interest, unix::AsyncFd},
+    net::{UdpSocket, UnixStream},
+};
 
 /// Who sent a datagram, and to which of our addresses.
 pub(crate) struct Sender {
@@ -97,6 +101,26 @@ impl Control {
             libc::IPPROTO_IP => self.info.v4.ipi_ifindex = 0,
             _ if v6.is_unicast_link_local() => {}
             _ => self.info.v6.ipi6_ifindex = 0,
+        }
+    }
+}
+
+/// A pidfd of the process that has connected. It becomes readable when that process has exited. Linux has this from version 6.5.
+pub(crate) fn peer_process(stream: &UnixStream) -> io::Result<AsyncFd<OwnedFd>> {
+    let mut number: libc::c_int = -1;
+    let mut bytes = size_of_val(&number) as libc::socklen_t;
+    // SAFETY: Both pointers are valid for writes, and `bytes` is the size of `number`. On success, nothing else owns the new descriptor,
+    // and the `OwnedFd` keeps it open.
+    unsafe {
+        match libc::getsockopt(
+            stream.as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_PEERPIDFD,
+            (&raw mut number).cast(),
+            &raw mut bytes,
+        ) {
+            0 => Ok(AsyncFd::register_with_interest(OwnedFd::from_raw_fd(number), Interest::READABLE)?),
+            _ => Err(io::Error::last_os_error()),
         }
     }
 }

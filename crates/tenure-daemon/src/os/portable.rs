@@ -1,8 +1,12 @@
-//! UDP replies on other systems. If a socket listens on all addresses, the system chooses the source address of a reply.
+//! UDP replies on other systems. If a socket listens on all addresses, the system chooses the source address of a reply. No
+//! witness runs there.
 
-use std::{io, net::SocketAddr};
+use std::{io, net::SocketAddr, os::fd::OwnedFd};
 
-use tokio::net::UdpSocket;
+use tokio::{
+    io::unix::AsyncFd,
+    net::{UdpSocket, UnixStream},
+};
 
 pub(crate) struct Sender(SocketAddr);
 
@@ -16,4 +20,8 @@ pub(crate) async fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result
 
 pub(crate) async fn reply(socket: &UdpSocket, bytes: &[u8], to: &Sender) -> io::Result<usize> {
     socket.send_to(bytes, to.0).await
+}
+
+pub(crate) fn peer_process(_: &UnixStream) -> io::Result<AsyncFd<OwnedFd>> {
+    Err(io::ErrorKind::Unsupported.into())
 }

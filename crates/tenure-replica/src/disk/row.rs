@@ -21,8 +21,8 @@ use tenure_state::applied::{
     AuthRow, AuthSettings, Change, EndedLease, LeaseRow, Meta, Receipt, Role, TimelineEvent, Token, User,
 };
 use tenure_state::command::{
-    Alarm, BOUNDED_FORMAT, CLAIMS_FORMAT, ENQUEUE_FORMAT, HISTORY_FORMAT, LEASES_FORMAT, RECEIPTS_FORMAT,
-    RESERVED_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT,
+    Alarm, BOUNDED_FORMAT, CLAIMS_FORMAT, ENQUEUE_FORMAT, EXIT_FORMAT, HISTORY_FORMAT, LEASES_FORMAT,
+    RECEIPTS_FORMAT, RESERVED_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT,
 };
 use tenure_state::ids::{COUNT_MAX, HistoryId, LeaseId, MemberId, Nanos, Revision, RevisionAt, WriteDigest};
 use tenure_state::jump::Jump;
@@ -56,7 +56,8 @@ use crate::membership::Membership;
 /// | 10 | events, the timeline in the header, and more archived leases; written since [`TIMELINE_FORMAT`] is in use |
 /// | 11 | the end of the wait for new locks in the header; written during this wait, and since [`ENQUEUE_FORMAT`] is in use |
 /// | 12 | the same rows; written since [`CLAIMS_FORMAT`] is in use, because older versions would apply later entries differently |
-pub const FORMAT: u32 = 12;
+/// | 13 | release hashes, and leases whose process has exited; written since [`EXIT_FORMAT`] is in use |
+pub const FORMAT: u32 = 13;
 /// The format of rows that every version can read.
 pub const OLDEST_FORMAT: u32 = 1;
 const LEASES_ROWS: u32 = 2;
@@ -70,6 +71,7 @@ const HISTORY_ROWS: u32 = 9;
 const TIMELINE_ROWS: u32 = 10;
 const LOCK_WAIT_ROWS: u32 = 11;
 const CLAIMS_ROWS: u32 = 12;
+const EXIT_ROWS: u32 = 13;
 
 /// A decoded and checked row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,7 +211,8 @@ pub fn encode_change(change: &Change) -> Option<Vec<u8>> {
 /// The format of the rows of a state.
 pub fn format_of(meta: &Meta) -> u32 {
     match meta.format {
-        CLAIMS_FORMAT.. => CLAIMS_ROWS,
+        EXIT_FORMAT.. => EXIT_ROWS,
+        CLAIMS_FORMAT => CLAIMS_ROWS,
         _ if meta.locks_wait_until.is_some() => LOCK_WAIT_ROWS,
         ENQUEUE_FORMAT => LOCK_WAIT_ROWS,
         TIMELINE_FORMAT => TIMELINE_ROWS,

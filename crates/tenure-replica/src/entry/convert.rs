@@ -4,10 +4,10 @@ use bytes::{Buf, Bytes};
 use tenure_proto::log;
 use tenure_state::command::{
     Access, Alarm, AlarmAction, AuthChange, Break, Command, Compare, CompareResult, CompareTarget,
-    DeleteRange, Leadership, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put,
+    DeleteRange, Exit, Leadership, LeaseDetails, LeaseTerms, MemberChange, NewLease, Op, PasswordHash, Put,
     PutLease, Range, Renewal, Sort, SortOrder, SortTarget, Stamp, TokenHash, Txn, Valid, Write,
 };
-use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, Revision};
+use tenure_state::ids::{HistoryId, LeaseId, MemberId, Nanos, ReleaseHash, Revision};
 use tenure_state::key::KeyRange;
 
 use super::EntryError;
@@ -47,6 +47,7 @@ fn new_lease_to_log(lease: &NewLease) -> log::NewLease {
         reserved,
         renewal_id,
         cache_prefix,
+        release_hash,
         broken: _,
     } = terms.details();
     log::NewLease {
@@ -62,6 +63,7 @@ fn new_lease_to_log(lease: &NewLease) -> log::NewLease {
         reserved: *reserved,
         renewal_id: renewal_id.0,
         cache_prefix: cache_prefix.as_deref().map(Bytes::copy_from_slice).unwrap_or_default(),
+        release_hash: release_hash.map(|hash| Bytes::copy_from_slice(&hash.0)).unwrap_or_default(),
         claim: claim.clone(),
         only_if_free: *only_if_free,
         keys: keys.iter().cloned().map(|(key, value)| log::KeyValue { key, value }).collect(),
@@ -85,6 +87,7 @@ fn new_lease_from_log(lease: log::NewLease) -> NewLease {
         reserved: lease.reserved,
         renewal_id: LeaseId(lease.renewal_id),
         cache_prefix: (!lease.cache_prefix.is_empty()).then(|| lease.cache_prefix[..].into()),
+        release_hash: lease.release_hash[..].try_into().ok().map(ReleaseHash),
         broken: None,
     };
     let terms = LeaseTerms::new(LeaseId(lease.id), Nanos(lease.ttl)).with(details);
@@ -132,6 +135,21 @@ pub(super) fn revoke_from_log(revoke: log::RevokeAll, is_release: bool) -> (Writ
         Write::RevokeAll { ids, reason }
     };
     (write, Stamp { term, clock: Nanos(clock) })
+}
+
+pub(super) fn exit_to_log(exit: &Exit, stamp: Stamp) -> log::Exit {
+    let Exit { id, release_hash, machine } = exit;
+    let release_hash = Bytes::copy_from_slice(&release_hash.0);
+    log::Exit { term: stamp.term, clock: stamp.clock.0, id: id.0, release_hash, machine: machine.clone() }
+}
+
+pub(super) fn exit_from_log(exit: log::Exit) -> Result<(Exit, Stamp), EntryError> {
+    let log::Exit { term, clock, id, release_hash, machine } = exit;
+    let hash = release_hash[..].try_into().map_err(|_| malformed("a release hash must have 16 bytes"))?;
+    Ok((
+        Exit { id: LeaseId(id), release_hash: ReleaseHash(hash), machine },
+        Stamp { term, clock: Nanos(clock) },
+    ))
 }
 
 pub(super) fn break_to_log(claim: &Break, stamp: Stamp) -> log::Break {

@@ -1,7 +1,9 @@
 //! The kinds of log entries, and what the header of each kind needs.
 
 use bytes::Bytes;
-use tenure_state::command::{AUTH_FORMAT, ENQUEUE_FORMAT, LEASES_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT};
+use tenure_state::command::{
+    AUTH_FORMAT, ENQUEUE_FORMAT, EXIT_FORMAT, LEASES_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT,
+};
 
 use super::{DATED, NAMED, PLAIN};
 use crate::formats::OLDEST;
@@ -36,11 +38,12 @@ pub(super) enum Kind {
     WaitForHolders,
     /// Its message is that of [`Kind::Txn`].
     Enqueue,
+    Exit,
 }
 
 impl Kind {
     /// All kinds, indexed by the byte that encodes them.
-    pub(super) const ALL: [Kind; 24] = [
+    pub(super) const ALL: [Kind; 25] = [
         Kind::Nothing,
         Kind::Put,
         Kind::DeleteRange,
@@ -65,6 +68,7 @@ impl Kind {
         Kind::Leadership,
         Kind::WaitForHolders,
         Kind::Enqueue,
+        Kind::Exit,
     ];
 
     /// The kind of an encoded entry.
@@ -80,6 +84,7 @@ impl Kind {
             Kind::Release | Kind::Break | Kind::AllowCaches => STRICT_FORMAT,
             Kind::Leadership => TIMELINE_FORMAT,
             Kind::Enqueue => ENQUEUE_FORMAT,
+            Kind::Exit => EXIT_FORMAT,
             _ => OLDEST,
         }
     }

@@ -1,10 +1,11 @@
 use proptest::prelude::*;
 use tenure_state::command::{
-    Access, Alarm, AlarmAction, AuthChange, Break, Compare, CompareResult, CompareTarget, DeleteRange,
+    Access, Alarm, AlarmAction, AuthChange, Break, Compare, CompareResult, CompareTarget, DeleteRange, Exit,
     LeaseDetails, LeaseTerms, NewLease, Op, PasswordHash, Put, PutLease, Range, Renewal, Sort, SortOrder,
     SortTarget, TokenHash, Txn,
 };
 use tenure_state::ids::HistoryId;
+use tenure_state::ids::ReleaseHash;
 use tenure_state::key::KeyRange;
 
 use super::*;
@@ -190,12 +191,19 @@ fn new_lease() -> impl Strategy<Value = NewLease> {
 
 /// A holder-only lease, which may be that of a cache.
 fn guarded_lease() -> impl Strategy<Value = NewLease> {
-    (1..i64::MAX, i64::MIN..0, bytes()).prop_map(|(id, renewal_id, prefix)| {
-        let cache_prefix = (!prefix.is_empty()).then(|| prefix[..].into());
-        let details =
-            LeaseDetails { renewal_id: LeaseId(renewal_id), cache_prefix, ..LeaseDetails::default() };
-        NewLease::new(LeaseTerms::new(LeaseId(id), Nanos::from_secs(2)).with(details))
-    })
+    (1..i64::MAX, i64::MIN..0, bytes(), any::<Option<[u8; 16]>>()).prop_map(
+        |(id, renewal_id, prefix, hash)| {
+            let cache_prefix = (!prefix.is_empty()).then(|| prefix[..].into());
+            let release_hash = hash.map(ReleaseHash);
+            let details = LeaseDetails {
+                renewal_id: LeaseId(renewal_id),
+                cache_prefix,
+                release_hash,
+                ..LeaseDetails::default()
+            };
+            NewLease::new(LeaseTerms::new(LeaseId(id), Nanos::from_secs(2)).with(details))
+        },
+    )
 }
 
 fn write() -> impl Strategy<Value = Write> {
@@ -225,6 +233,11 @@ fn write() -> impl Strategy<Value = Write> {
         }),
         (ids(), any::<String>()).prop_map(|(ids, reason)| Write::RevokeAll { ids, reason }),
         guarded_lease().prop_map(|lease| Write::grant_all(vec![lease])),
+        any::<(i64, [u8; 16], String)>().prop_map(|(id, hash, machine)| Write::Exit(Exit {
+            id: LeaseId(id),
+            release_hash: ReleaseHash(hash),
+            machine
+        })),
         (ids(), any::<String>(), ids()).prop_map(|(ids, reason, renewal_ids)| Write::Release {
             ids,
             reason,
@@ -259,7 +272,7 @@ fn command() -> impl Strategy<Value = Command> {
         1 => any::<u32>().prop_map(|limit| Command::Scrub { limit }),
         1 => step().prop_map(Command::LeaseStep),
         1 => any::<u64>().prop_map(|grace| Command::TakeOver { grace: Nanos(grace) }),
-        1 => (0..=CLAIMS_FORMAT, any::<Option<u64>>())
+        1 => (0..=EXIT_FORMAT, any::<Option<u64>>())
             .prop_map(|(format, id)| Command::UseFormat { format, history_id: id.map(HistoryId) }),
         1 => any::<(u64, Option<u64>, u64, bool)>().prop_map(|(leader, silence, silence_max, has_restarted)| {
             convert::leadership_from_log(log::Leadership { leader, silence, silence_max, has_restarted })
@@ -272,7 +285,8 @@ fn command() -> impl Strategy<Value = Command> {
 /// The format of entries since which versions can apply it.
 fn format_of_command(command: &Command, user: Option<&Arc<str>>) -> u32 {
     match command {
-        Command::UseFormat { format: CLAIMS_FORMAT.., .. } => CLAIMS_FORMAT,
+        Command::UseFormat { format: EXIT_FORMAT.., .. } => EXIT_FORMAT,
+        Command::UseFormat { format: CLAIMS_FORMAT, .. } => CLAIMS_FORMAT,
         Command::UseFormat { format: ENQUEUE_FORMAT, .. } => ENQUEUE_FORMAT,
         Command::UseFormat { format: TIMELINE_FORMAT, .. } | Command::Leadership(_) => TIMELINE_FORMAT,
         Command::UseFormat { format: HISTORY_FORMAT, .. } => HISTORY_FORMAT,
@@ -317,6 +331,7 @@ proptest! {
                 | Write::Renew(_)
                 | Write::RevokeAll { .. }
                 | Write::Release { .. }
+                | Write::Exit(_)
                 | Write::Break(_)
                 | Write::Auth(_),
             )
@@ -336,6 +351,7 @@ proptest! {
         let proposal = Proposal { origin, quota_bytes, stamp, unix_ms, user, write_id, command, batches };
         let data = proposal.encode();
         let version = match format {
+            EXIT_FORMAT => EXIT,
             CLAIMS_FORMAT => CLAIMS,
             ENQUEUE_FORMAT => ENQUEUE,
             TIMELINE_FORMAT => TIMELINE,
@@ -413,8 +429,8 @@ fn a_comparison_of_a_lease_in_an_entry_of_an_older_version_has_no_stamp() {
 #[test]
 fn an_entry_of_a_newer_format_is_refused_by_name() {
     let mut data = Proposal::new(Command::Nothing).encode().to_vec();
-    data[0] = CLAIMS + 1;
-    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(12)));
+    data[0] = EXIT + 1;
+    assert_eq!(Proposal::decode(data.into()), Err(EntryError::NewerFormat(13)));
 }
 
 /// Older versions would fail to apply them. They can forward them, so a leader must not take them either.

@@ -37,7 +37,7 @@ pub(crate) fn permit(state: &State, user: Option<&str>, read: &Read) -> Result<(
             AuthRead::Settings | AuthRead::Password { .. } | AuthRead::Token(_) => Ok(()),
         },
         // For the server itself, which asks for permission before it answers clients.
-        Read::Barrier | Read::Status => Ok(()),
+        Read::Barrier | Read::Status | Read::ReleaseHash(_) => Ok(()),
     }
 }
 

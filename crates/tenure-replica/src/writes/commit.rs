@@ -180,7 +180,9 @@ fn kind_of(proposal: &Proposal) -> Kind {
             Write::Grant(_) => Kind::Grant,
             Write::GrantAll(_) => Kind::GrantAll,
             Write::Renew(_) => Kind::Renew,
-            Write::Revoke { .. } | Write::RevokeAll { .. } | Write::Release { .. } => Kind::Revoke,
+            Write::Revoke { .. } | Write::RevokeAll { .. } | Write::Release { .. } | Write::Exit(_) => {
+                Kind::Revoke
+            }
             Write::AllowCaches { .. } => Kind::AllowCaches,
             Write::Alarm { .. } => Kind::Alarm,
             Write::Auth(_) => Kind::Auth,

@@ -464,6 +464,7 @@ fn adds(write: &Write) -> bool {
         | Write::Revoke { .. }
         | Write::RevokeAll { .. }
         | Write::Release { .. }
+        | Write::Exit(_)
         | Write::Break(_)
         | Write::AllowCaches { .. }
         | Write::Alarm { .. }
@@ -485,6 +486,7 @@ fn weight(write: &Write) -> usize {
             Write::Release { ids, reason, renewal_ids } => {
                 (ids.len() + renewal_ids.len()) * size_of::<LeaseId>() + reason.len()
             }
+            Write::Exit(exit) => exit.machine.len(),
             Write::Break(claim) => claim.resource.len() + claim.reason.len(),
             Write::AllowCaches { prefix, is_allowed: _ } => prefix.len(),
             Write::DeleteRange(delete) => range_weight(&delete.range),

@@ -17,6 +17,8 @@ use super::{Name, renewals::was_never_renewed, time};
 pub enum Cause {
     /// A client revoked the lease. `by` is its user, or `None` if it had not logged in.
     Revoked { by: Option<String>, reason: Option<String> },
+    /// A witness on this machine saw the process of its holder exit.
+    Exited { machine: String },
     /// The user may not see who revoked it, or why.
     RevokedHidden,
     /// The lease reached its maximum lifetime, which renewals do not extend.
@@ -46,6 +48,9 @@ impl Cause {
         let given = |text: String| (!text.is_empty()).then_some(text);
         match end.cause() {
             leases::Cause::RevokedByClient if lease.hidden => Cause::RevokedHidden,
+            leases::Cause::RevokedByClient if !end.exited_on.is_empty() => {
+                Cause::Exited { machine: end.exited_on }
+            }
             leases::Cause::RevokedByClient => {
                 Cause::Revoked { by: given(end.revoked_by), reason: given(end.reason) }
             }
@@ -126,6 +131,9 @@ impl fmt::Display for Cause {
                     (None, Some(_)) => f.write_str(", who gave no reason"),
                     (None, None) => f.write_str(", which gave no reason"),
                 }
+            }
+            Cause::Exited { machine } => {
+                write!(f, "ended, because its process exited on {}", shown(machine.as_bytes()))
             }
             Cause::RevokedHidden => f.write_str("was revoked"),
             Cause::LifetimeOver { lifetime_ms } => {

@@ -137,6 +137,9 @@ pub struct End {
     /// The user who revoked the lease.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub revoked_by: String,
+    /// The machine on which a witness saw its process exit.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub exited_on: String,
     pub revision: i64,
     pub at: String,
     /// Its holder revoked it.
@@ -254,6 +257,7 @@ impl From<leases::End> for End {
             at: date(end.at_unix_ms),
             reason: end.reason,
             revoked_by: end.revoked_by,
+            exited_on: end.exited_on,
             released: end.released,
         }
     }

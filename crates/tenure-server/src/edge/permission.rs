@@ -30,6 +30,8 @@ fn need(path: &str) -> Need {
     let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
     match (service, method) {
         ("etcdserverpb.Auth", "Authenticate") | ("grpc.health.v1.Health", _) => Need::Nothing,
+        // The release token is the permission.
+        ("tenure.v1.Leases", "ReportExit") => Need::Nothing,
         // Each call on these streams is checked separately.
         ("tenure.v1.Calls" | "tenure.v1.Transactions", _) => Need::Nothing,
         ("etcdserverpb.Auth", "AuthStatus") => Need::ValidToken,

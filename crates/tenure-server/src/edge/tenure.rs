@@ -68,9 +68,12 @@ impl Leases {
         &self,
         writer: &Handle,
         caller: &Caller,
-        request: pb::GrantRequest,
+        mut request: pb::GrantRequest,
         request_bytes: usize,
     ) -> Result<Response<pb::GrantResponse>, Status> {
+        if !writer.has_release_tokens() {
+            request.leases.iter_mut().for_each(|lease| lease.release_hash.clear());
+        }
         let Context { limits, response_memory, .. } = &self.ctx;
         let lacks_secret: Vec<bool> = request.leases.iter().map(|lease| lease.secret.is_empty()).collect();
         // Refused leases count too. A small request can have thousands, and each gets its own error text.
@@ -313,6 +316,22 @@ impl leases_server::Leases for Leases {
             Ok(pb::RevokeResponse { header: Some(self.ctx.header(header)), not_found })
         });
         self.ctx.timed("Leases.Revoke", &caller, 0, work).await
+    }
+
+    async fn report_exit(
+        &self,
+        request: Request<pb::ReportExitRequest>,
+    ) -> Result<Response<pb::ReportExitResponse>, Status> {
+        let (caller, request) = Caller::and_message(request);
+        let work = pin!(async {
+            let exit = from_proto::exit(request)?;
+            caller.subject().leases.push(exit.id);
+            let (header, ended) =
+                self.ctx.handle.report_exit(exit).await.map_err(|failure| self.failure(failure))?;
+            caller.subject().revision = ended.then_some(header.revision);
+            Ok(pb::ReportExitResponse { header: Some(self.ctx.header(header)), ended })
+        });
+        self.ctx.timed("Leases.ReportExit", &caller, 0, work).await
     }
 
     async fn r#break(

@@ -44,13 +44,16 @@ impl LeaseLog {
                 EndCause::LifetimeOver => ("lease expired at the end of its lifetime", ""),
                 EndCause::ParentExpired => ("lease expired with its parent", ""),
                 EndCause::Revoked { reason } | EndCause::Released { reason } => ("lease revoked", &**reason),
+                EndCause::Exited { .. } => ("lease ended, because its process exited", ""),
                 EndCause::ParentRevoked => ("lease revoked with its parent", ""),
             };
             // Empty fields are left out.
             let [holder, reason] = [&lease.terms.details().holder, reason]
                 .map(|text| Some(text).filter(|text| !text.is_empty()));
             let released = matches!(lease.cause, EndCause::Released { .. }).then_some(true);
-            tracing::info!(%id, ttl, keys, holder, reason, released, "{what}");
+            let machine =
+                if let EndCause::Exited { machine } = &lease.cause { Some(&**machine) } else { None };
+            tracing::info!(%id, ttl, keys, holder, reason, released, machine, "{what}");
         }
         leases.iter().for_each(|lease| log_override(lease));
     }

@@ -10,4 +10,5 @@ mod grant;
 mod holder_only;
 mod keep_alive;
 mod list;
+mod report_exit;
 mod watch;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use crate::ids::{LeaseId, Nanos, Revision};
+use crate::ids::{LeaseId, Nanos, ReleaseHash, Revision};
 
 /// What a lease is granted with. It goes unchanged from the request through the log into the row of the lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub struct LeaseDetails {
     pub renewal_id: LeaseId,
     /// The prefix of which its holder has a [strict cache](crate::caches).
     pub cache_prefix: Option<Arc<[u8]>>,
+    /// Lets an [`Exit`] end the lease.
+    pub release_hash: Option<ReleaseHash>,
     /// The last claim that was taken from it. Unlike the other details, this is not from the grant.
     pub broken: Option<Arc<Broken>>,
 }
@@ -49,10 +51,16 @@ pub struct LeaseDetails {
 impl LeaseDetails {
     /// The size of all texts. It counts against the quota, and in the limits for waiting requests and rows.
     pub fn text_bytes(&self) -> usize {
-        let LeaseDetails { holder, user, resource, cache_prefix, broken, .. } = self;
+        let LeaseDetails { holder, user, resource, cache_prefix, release_hash, broken, .. } = self;
         let broken =
             broken.as_ref().map_or(0, |broken| broken.resource.len() + broken.reason.len() + broken.by.len());
-        holder.len() + user.len() + resource.len() + cache_prefix.as_deref().map_or(0, <[u8]>::len) + broken
+        let hash = release_hash.map_or(0, |hash| hash.0.len());
+        holder.len()
+            + user.len()
+            + resource.len()
+            + cache_prefix.as_deref().map_or(0, <[u8]>::len)
+            + hash
+            + broken
     }
 
     /// Whether one of the fields is set that members know since [`super::STRICT_FORMAT`].
@@ -75,6 +83,7 @@ static NO_DETAILS: LeaseDetails = LeaseDetails {
     reserved: false,
     renewal_id: LeaseId::NONE,
     cache_prefix: None,
+    release_hash: None,
     broken: None,
 };
 
@@ -150,6 +159,16 @@ pub struct LeaseStep {
     pub limit: u32,
     /// Whether leases may end in this entry: only in the last of several chunks, and not right after a pause of the leader.
     pub may_expire: bool,
+}
+
+/// What [`super::Write::Exit`] does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exit {
+    pub id: LeaseId,
+    /// A lease without this hash counts as missing.
+    pub release_hash: ReleaseHash,
+    /// Where the process ran. Only for display.
+    pub machine: String,
 }
 
 /// What [`super::Write::Break`] does.

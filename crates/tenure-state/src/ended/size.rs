@@ -23,6 +23,7 @@ impl EndedLease {
         let details = self.terms.details.as_ref().map_or(0, |details| DETAILS_BYTES + details.text_bytes());
         let reason = match &self.cause {
             EndCause::Revoked { reason } | EndCause::Released { reason } => reason.len(),
+            EndCause::Exited { machine } => machine.len(),
             _ => 0,
         };
         let keys: usize = self.keys.iter().map(|key| KEY_BYTES + key.key.len()).sum();

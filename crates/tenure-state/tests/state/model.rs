@@ -20,10 +20,10 @@ use tenure_state::applied::{
 use tenure_state::claim::resource_of;
 use tenure_state::command::{
     Access, Alarm, AlarmAction, AuthChange, Break, Command, Compare, CompareResult, CompareTarget,
-    DeleteRange, Entry, LeaseDetails, LeaseStep, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease,
+    DeleteRange, Entry, Exit, LeaseDetails, LeaseStep, LeaseTerms, MemberChange, NewLease, Op, Put, PutLease,
     Range, Renewal, Sort, SortOrder, SortTarget, Stamp, Txn, Valid, Write,
 };
-use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
+use tenure_state::ids::{LeaseId, MemberId, Nanos, ReleaseHash, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
 use tenure_state::lease::Group;
 use tenure_state::members::Member;
@@ -624,8 +624,9 @@ fn cache() -> impl Strategy<Value = NewLease> {
 fn new_lease() -> impl Strategy<Value = NewLease> {
     (terms(), option::weighted(0.25, renewal_id()), value(), any::<bool>(), btree_map(key(), value(), 0..3))
         .prop_map(|(terms, renewal_id, claim, only_if_free, mut keys)| {
-            let details =
-                LeaseDetails { renewal_id: renewal_id.unwrap_or(LeaseId::NONE), ..terms.details().clone() };
+            let renewal_id = renewal_id.unwrap_or(LeaseId::NONE);
+            let release_hash = (terms.id.0 % 2 == 0).then_some(ReleaseHash([0; 16]));
+            let details = LeaseDetails { renewal_id, release_hash, ..terms.details().clone() };
             let terms = terms.with(details);
             let resource = &terms.details().resource;
             let only_if_free = only_if_free && !resource.is_empty();
@@ -759,6 +760,8 @@ fn write() -> impl Strategy<Value = Write> {
         4 => (cache_prefix(), proptest::bool::weighted(0.75))
             .prop_map(|(prefix, is_allowed)| Write::AllowCaches { prefix, is_allowed }),
         4 => vec(cache(), 1..3).prop_map(Write::grant_all),
+        2 => (lease_id(), 0..2_u8)
+            .prop_map(|(id, hash)| Write::Exit(Exit { id, release_hash: ReleaseHash([hash; 16]), machine: "m".into() })),
         2 => (vec(lease_id(), 0..3), btree_set(renewal_id(), 0..4))
             .prop_map(|(ids, known)| Write::Release { ids, reason: "done".into(), renewal_ids: known.into_iter().collect() }),
         2 => (select(RESOURCES.to_vec()), lease_id(), prop_oneof![Just(0), 2..9_i64]).prop_map(|(resource, lease, token)| {

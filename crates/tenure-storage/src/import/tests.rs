@@ -90,8 +90,9 @@ fn a_round_trip_loses_only_passwords() {
         forget: true,
         reserved: true,
         renewal_id: LeaseId(9),
-        // An export has neither.
+        // An export has none of these.
         cache_prefix: None,
+        release_hash: None,
         broken: None,
     };
     let [ttl, granted_at, clock, base, deadline] = [5, 50, 80, 84, 86].map(Nanos::from_secs);

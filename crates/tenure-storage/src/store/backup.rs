@@ -1,15 +1,16 @@
-//! The rows of a backup. They omit the receipts, ended leases and events, which a restored cluster does not need, and have the history ID
-//! in a [`Label`]. So a backup needs no newer format, and the backup jobs of older versions can still verify it.
+//! The rows of a backup. They omit the receipts, ended leases, events and release hashes, which a restored cluster does not need. They have
+//! the history ID in a [`Label`]. So a backup needs no newer format, and the backup jobs of older versions can still verify it.
 
 use tenure_replica::disk::row::{self, Row, RowKey};
-use tenure_state::command::{ENQUEUE_FORMAT, STRICT_FORMAT, TIMELINE_FORMAT};
+use tenure_state::applied::Change;
+use tenure_state::command::{ENQUEUE_FORMAT, LeaseDetails, STRICT_FORMAT, TIMELINE_FORMAT};
 
 use super::{Store, StoreError};
 use crate::label::Label;
 
 /// The last format of rows without receipts.
 const ROWS_FORMAT: u32 = 7;
-const _: () = assert!(row::FORMAT == ROWS_FORMAT + 5, "decide whether backups need the new format");
+const _: () = assert!(row::FORMAT == ROWS_FORMAT + 6, "decide whether backups need the new format");
 
 impl Store {
     /// Like [`Store::read`], for a backup.
@@ -31,7 +32,7 @@ impl Store {
 fn adjusted(key: &[u8], value: &[u8], omitted_count: u64, label: &mut Label) -> Option<Vec<u8>> {
     RowKey::decode(key)
         .ok()
-        .filter(|key| matches!(key, RowKey::Format | RowKey::Head | RowKey::Membership))?;
+        .filter(|key| matches!(key, RowKey::Format | RowKey::Head | RowKey::Membership | RowKey::Lease(_)))?;
     match row::decode(key, value).ok()? {
         Row::Format { format, origin } => Some(row::encode_format(origin, format.min(ROWS_FORMAT))),
         Row::Head(mut head) => {
@@ -45,6 +46,11 @@ fn adjusted(key: &[u8], value: &[u8], omitted_count: u64, label: &mut Label) -> 
             Some(row::encode_head(&head))
         }
         Row::Membership(membership) => Some(row::encode_membership(&label.attach(membership))),
+        Row::Lease(mut lease) if lease.terms.details().release_hash.is_some() => {
+            let details = LeaseDetails { release_hash: None, ..lease.terms.details().clone() };
+            lease.terms = lease.terms.with(details);
+            row::encode_change(&Change::Lease(lease))
+        }
         _ => None,
     }
 }

@@ -10,9 +10,6 @@ pub struct Supervise {
     /// Descriptor of the socket to the parent [default: standard input]
     #[arg(long)]
     pub control: Option<i32>,
-    /// When to kill the command unless the parent sends a later time, in milliseconds since boot
-    #[arg(long)]
-    pub deadline: Option<u64>,
     /// How long processes may outlive the command [default: no limit]
     #[arg(long)]
     pub kill_leftovers_after_ms: Option<u64>,

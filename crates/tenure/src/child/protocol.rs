@@ -1,9 +1,11 @@
-//! The messages between `tenure` and a supervisor. `tenure` sends deadlines, and closes the socket to have the command killed. The
+//! The messages between `tenure` and a supervisor. `tenure` sends orders, and closes the socket to have the command killed. The
 //! supervisor sends reports. Both are the same program, so the format needs no version.
 
 use std::{io::Write, time::Duration};
 
+use bytes::Buf;
 use serde::{Deserialize, Serialize};
+use tenure_client::{LeaseId, witness::ReleaseToken};
 
 use crate::os::uptime;
 
@@ -20,6 +22,31 @@ impl Deadline {
 
     pub fn remaining(self) -> Duration {
         Duration::from_millis(self.0).saturating_sub(uptime())
+    }
+}
+
+/// Each replaces the one before. It is so short that the socket never splits it.
+pub struct Order {
+    pub deadline: Option<Deadline>,
+    pub token: Option<ReleaseToken>,
+}
+
+impl Order {
+    /// A zero stands for `None`.
+    pub fn to_bytes(&self) -> [u8; 32] {
+        let (lease, token) = self.token.map_or((0, 0), |one| (one.lease.0, one.token));
+        let deadline = self.deadline.map_or(0, |deadline| deadline.0);
+        let parts = [&deadline.to_ne_bytes()[..], &lease.to_ne_bytes(), &token.to_ne_bytes()];
+        parts.concat().try_into().expect("the sizes add up")
+    }
+
+    pub fn from_bytes(mut bytes: &[u8]) -> Order {
+        let deadline = bytes.get_u64_ne();
+        let token = ReleaseToken { lease: LeaseId(bytes.get_i64_ne()), token: bytes.get_u128_ne() };
+        Order {
+            deadline: (deadline != 0).then_some(Deadline(deadline)),
+            token: (token.lease.0 != 0).then_some(token),
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Forwards signals to a user's command, unless they have reached it directly. The helper processes of `witness.rs` find that out. This
+//! Forwards signals to a user's command, unless they have reached it directly. The helper processes of `signal_probes.rs` find that out. This
 //! is a separate task, because killing the command must not wait for them.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -12,12 +12,12 @@ use tokio::{
 
 use super::{
     processes::{self, Process},
+    signal_probes::{SignalProbes, SignalScope},
     signals,
-    witness::{SignalScope, Witnesses},
 };
 use crate::print;
 
-/// systemd signals the main process first, and then the others one by one. The relay waits this long for the witnesses.
+/// systemd signals the main process first, and then the others one by one. The relay waits this long for the probes.
 const SIGNAL_SKEW_MAX: Duration = Duration::from_millis(25);
 
 /// `tenure` notices a signal up to this late. A process that is younger may have started after it.
@@ -44,19 +44,19 @@ enum Request {
 }
 
 impl Relay {
-    pub fn start(supervisor: i32, witnesses: Witnesses) -> Relay {
+    pub fn start(supervisor: i32, probes: SignalProbes) -> Relay {
         let (requests, queue) = mpsc::channel(QUEUE_LEN_MAX);
         let (started, command) = oneshot::channel();
         let (running, stopped) = oneshot::channel();
         let mut task = JoinSet::new();
         task.spawn(async move {
-            let mut worker = Worker { supervisor, witnesses, queue, held: None, terminated: BTreeMap::new() };
+            let mut worker = Worker { supervisor, probes, queue, held: None, terminated: BTreeMap::new() };
             tokio::select! {
                 biased;
                 _ = stopped => {}
                 () = worker.run(command) => {}
             }
-            worker.witnesses.stop().await;
+            worker.probes.stop().await;
         });
         Relay { requests, started: Some(started), running: Some(running), task }
     }
@@ -82,7 +82,7 @@ impl Relay {
         let _ = self.requests.try_send(Request::Terminate);
     }
 
-    /// Waits until the witnesses have ended, so that they do not become zombies. Cancel-safe.
+    /// Waits until the probes have ended, so that they do not become zombies. Cancel-safe.
     pub async fn stop(&mut self) {
         self.running = None;
         self.task.join_next().await;
@@ -91,7 +91,7 @@ impl Relay {
 
 struct Worker {
     supervisor: i32,
-    witnesses: Witnesses,
+    probes: SignalProbes,
     queue: mpsc::Receiver<Request>,
     held: Option<(Signal, SignalScope)>,
     /// The processes that have received SIGTERM. Many programs skip their cleanup after a second one.
@@ -112,7 +112,7 @@ impl Worker {
         loop {
             let request = tokio::select! {
                 request = self.queue.recv() => request,
-                () = self.witnesses.listen() => None,
+                () = self.probes.listen() => None,
                 () = sleep(SWEEP_EVERY), if is_terminating => {
                     self.terminate_orphans();
                     continue;
@@ -145,7 +145,7 @@ impl Worker {
     /// Finds out who else has got a signal.
     async fn reach(&mut self, signal: Signal, received_at: Instant) -> SignalScope {
         sleep_until(received_at + SIGNAL_SKEW_MAX).await;
-        let reach = self.witnesses.take(signal, received_at).await;
+        let reach = self.probes.take(signal, received_at).await;
         if signal == Signal::TERM {
             self.note_sigterm(reach, received_at);
         }
@@ -195,7 +195,7 @@ impl Worker {
 
     async fn terminate_all(&mut self) {
         let now = Instant::now();
-        let reach = self.witnesses.peek(Signal::TERM).await;
+        let reach = self.probes.peek(Signal::TERM).await;
         self.note_sigterm(reach, now);
         for process in processes::below(self.supervisor) {
             self.terminate(&process, self.terminated.contains_key(&process.birth()));

@@ -1,4 +1,5 @@
-//! The process between `tenure` and a command. It kills the command if `tenure` ends or does not extend the deadline.
+//! The process between `tenure` and a command. It kills the command if `tenure` ends or does not extend the deadline. It is also
+//! their [witness](super::witness).
 //!
 //! On Linux, it is a subreaper, so all processes of the command stay below it. They have ended exactly when it has no children. The kernel
 //! tells that even for processes that `/proc` hides.
@@ -22,17 +23,20 @@ use rustix::{
     io::{Errno, ioctl_fionbio},
     process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait},
 };
+use tenure_client::witness::ReleaseToken;
 
 use super::{
     args::Supervise,
     kill::Killer,
     processes,
-    protocol::{Deadline, Report},
+    protocol::{Deadline, Order, Report},
     signals, sys,
+    witness::{self, Parent},
 };
 use crate::{
     duration::show,
     exit::{self, Failure},
+    global::Global,
     os, print,
 };
 
@@ -43,7 +47,8 @@ const NOT_EXECUTABLE: u8 = 126;
 /// Timeouts do not count the time in which the machine is suspended, so deadlines are checked at least this often.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
 
-pub fn supervise(args: &Supervise) -> Result<()> {
+pub fn supervise(args: &Supervise, global: &Global) -> Result<()> {
+    let parent = Parent::open();
     print::notes::detach()?;
     os::adopt_orphans()?;
     let control = File::from(match args.control {
@@ -55,9 +60,14 @@ pub fn supervise(args: &Supervise) -> Result<()> {
     exits.set_nonblocking(true)?;
     signal_hook::low_level::pipe::register(Signal::CHILD.as_raw(), on_exit)?;
 
-    let mut supervisor = Supervisor { control, exits, deadline: args.deadline.map(Deadline), status: None };
+    let mut supervisor = Supervisor { control, exits, deadline: None, token: None, status: None };
     let status = supervisor.start(args).map(|command| supervisor.run(command, args));
     Report::Ended.write(&supervisor.control);
+    if let Some(token) = supervisor.token
+        && parent.is_some_and(|parent| parent.has_exited(&supervisor.control))
+    {
+        witness::report_exit(global, token);
+    }
     exit::like(status?)
 }
 
@@ -66,6 +76,7 @@ struct Supervisor {
     /// Becomes readable on SIGCHLD.
     exits: UnixStream,
     deadline: Option<Deadline>,
+    token: Option<ReleaseToken>,
     /// `None` while the command itself runs.
     status: Option<ExitStatus>,
 }
@@ -125,12 +136,12 @@ impl Supervisor {
         self.status.expect("the command is one of the children that have ended")
     }
 
-    /// Reads all new deadlines, and returns whether `tenure` still lets the command run.
+    /// Reads all new orders, and returns whether `tenure` still lets the command run.
     fn may_run(&mut self) -> bool {
-        let mut message = [0; 8];
+        let mut message = [0; 32];
         let error = loop {
             match self.control.read_exact(&mut message) {
-                Ok(()) => self.deadline = Some(Deadline(u64::from_ne_bytes(message))),
+                Ok(()) => Order { deadline: self.deadline, token: self.token } = Order::from_bytes(&message),
                 Err(error) => break error,
             }
         };

@@ -55,6 +55,10 @@ pub struct Agent {
         default_value = "127.0.0.1:8500"
     )]
     pub listen: Vec<Listen>,
+    /// Unix socket on which libraries ask the agent to end their leases when their process exits, or `off`
+    /// [default: /run/tenure-agent/witness.sock, or else the same path below $XDG_RUNTIME_DIR]
+    #[arg(long, env = "TENURE_AGENT_SOCKET", value_name = "PATH", value_hint = ValueHint::FilePath)]
+    pub socket: Option<PathBuf>,
     /// Address for DNS over UDP and TCP, or `off`
     #[arg(long, env = "TENURE_AGENT_DNS", value_name = "ADDRESS", value_parser = address_or_off, default_value = "127.0.0.1:8600")]
     pub dns: AddressOrOff,

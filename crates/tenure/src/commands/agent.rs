@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use rustix::process::Signal;
-use tenure_client::Client;
+use tenure_client::{Client, witness};
 use tenure_daemon::{Agent, Ending, Role, Settings};
 use tenure_server::{
     config::{LogConfig, LogFormat, LogOutput},
@@ -35,6 +35,7 @@ pub async fn agent(client: &Client, user: Option<String>, args: cli::Agent) -> R
         http = agent.urls().join(","),
         xds = agent.xds_address().map(|address| address.to_string()),
         dns = agent.dns_address().map_or("off".to_owned(), |address| address.to_string()),
+        socket = agent.witness_socket().map(|path| path.display().to_string()),
         "the agent is listening"
     );
     if agent.needs_tokens() {
@@ -75,6 +76,13 @@ fn settings(args: cli::Agent) -> Result<Settings> {
     let cli::Agent { state_dir, listen, dns, dns_resolver, access, services, limits, .. } = args;
     let mut settings = Settings::new(state_dir);
     settings.listen = listen;
+    settings.requires_witness = args.socket.is_some();
+    settings.witness_sockets = match args.socket {
+        Some(path) if path.as_os_str() == "off" => Vec::new(),
+        Some(path) => vec![path],
+        // That of the system serves all users.
+        None => witness::sockets().into_iter().rev().collect(),
+    };
     settings.dns = dns.0;
     settings.dns_resolvers = dns_resolver;
     settings.xds = args.xds.0;

@@ -9,14 +9,15 @@ use tenure_reports::jobs::{self, Entry, Job, Run};
 use tenure_text::show::rough;
 
 use crate::{
+    child::Witness,
     cli::{self, Cron},
     exit::Failure,
     print::{self, Format, Out, date, shown},
 };
 
-pub async fn cron(client: &Client, command: Cron, out: &mut Out) -> Result<()> {
+pub async fn cron(client: &Client, witness: &Witness, command: Cron, out: &mut Out) -> Result<()> {
     match command {
-        Cron::Run(args) => run::run(client, args).await,
+        Cron::Run(args) => run::run(&witness.client(client), witness, args).await,
         Cron::Ls(cli::CronLs { name: None }) => ls(client, out).await,
         Cron::Ls(cli::CronLs { name: Some(name) }) => history(client, &name, out).await,
         Cron::Rm(args) => Ok(cron::remove(client, &args.name).await.map_err(failure)?),

@@ -18,13 +18,14 @@ use tenure_client::Client;
 
 use super::{bytes, while_read};
 use crate::{
+    child::Witness,
     cli::{self, Lock},
     print::Out,
 };
 
 use self::wait::Kind;
 
-pub async fn lock(client: &Client, command: Lock, out: &mut Out) -> Result<()> {
+pub async fn lock(client: &Client, witness: &Witness, command: Lock, out: &mut Out) -> Result<()> {
     match command {
         Lock::Run(args) => {
             let cli::LockRun { name, shared, permits, ephemeral, hold, command } = args;
@@ -34,7 +35,7 @@ pub async fn lock(client: &Client, command: Lock, out: &mut Out) -> Result<()> {
                 None if shared => Kind::Shared,
                 None => Kind::Exclusive { value: Bytes::new() },
             };
-            run::run(client, bytes(name).into(), kind, hold, command).await
+            run::run(client, witness, bytes(name).into(), kind, hold, command).await
         }
         Lock::Ls(_) => show::ls(client, out).await,
         Lock::Who(args) => show::who(client, bytes(args.name).into(), out).await,
@@ -43,12 +44,12 @@ pub async fn lock(client: &Client, command: Lock, out: &mut Out) -> Result<()> {
     }
 }
 
-pub async fn elect(client: &Client, args: cli::Elect, out: &mut Out) -> Result<()> {
+pub async fn elect(client: &Client, witness: &Witness, args: cli::Elect, out: &mut Out) -> Result<()> {
     let cli::Elect { name, value, observe, hold, command } = args;
     let name = Bytes::from(bytes(name));
     if !observe {
         let value = value.map(bytes).unwrap_or_default().into();
-        return run::run(client, name, Kind::Exclusive { value }, hold, command).await;
+        return run::run(client, witness, name, Kind::Exclusive { value }, hold, command).await;
     }
     while_read(observe::observe(client, name, out)).await
 }

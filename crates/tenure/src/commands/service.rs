@@ -10,17 +10,20 @@ use tenure_reports::services::counts;
 
 use super::while_read;
 use crate::{
-    child,
+    child::{self, Witness},
     cli::{self, Service},
     exit::Failure,
     print::{Colour, Format, Out, shown},
     view,
 };
 
-pub async fn service(client: &Client, command: Service, out: &mut Out) -> Result<()> {
-    let services = Services::new(client.clone()).supervise_checks(child::supervisor_of_checks());
+pub async fn service(client: &Client, witness: &Witness, command: Service, out: &mut Out) -> Result<()> {
+    // Without a command, there is no supervisor, and the agent is the witness.
+    let has_command = matches!(&command, Service::Register(args) if !args.command.is_empty());
+    let services = Services::new(if has_command { witness.client(client) } else { client.clone() })
+        .supervise_checks(child::supervisor_of_checks());
     match command {
-        Service::Register(args) => register::register(client, &services, *args).await,
+        Service::Register(args) => register::register(client, &services, witness, *args).await,
         Service::Ls(_) => ls(&services, out).await,
         Service::Get(args) => get(&services, &args, out).await,
         Service::Watch(args) => while_read(watch::watch(&services, args, out)).await,

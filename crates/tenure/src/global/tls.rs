@@ -66,6 +66,20 @@ impl TlsOptions {
         self.replaced_by(&OtherTls::default(), endpoints)
     }
 
+    /// These options as arguments.
+    pub fn args(&self) -> impl Iterator<Item = OsString> {
+        let TlsOptions { cacert, cert, key, insecure_skip_tls_verify, insecure_transport } = self;
+        let switch = |is_on: &Option<bool>| is_on.map(|is_on| OsString::from(is_on.to_string()));
+        let values = [
+            ("--cacert=", cacert.clone()),
+            ("--cert=", cert.clone()),
+            ("--key=", key.clone()),
+            ("--insecure-skip-tls-verify=", switch(insecure_skip_tls_verify)),
+            ("--insecure-transport=", switch(insecure_transport)),
+        ];
+        values.into_iter().filter_map(|(flag, value)| Some(OsString::from_iter([flag.into(), value?])))
+    }
+
     /// The same, but each option that `other` has counts instead of the one here.
     pub fn replaced_by(&self, other: &OtherTls, endpoints: &[String]) -> Result<Option<Tls>, String> {
         let file = |name: &str, own: &Option<OsString>, other: &Option<OsString>, variables| match other {

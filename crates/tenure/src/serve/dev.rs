@@ -281,6 +281,7 @@ impl Dev {
         settings.dns = self.dns_port.map(loopback).or(settings.dns);
         settings.xds = self.xds;
         settings.service_files.clone_from(&self.service_files);
+        settings.witness_sockets = tenure_client::witness::sockets();
         settings.joins_lazily = true;
         settings.moves_ports = true;
         settings.saves_copy = false;

@@ -4,6 +4,9 @@ mod leftovers;
 mod signals;
 mod stopping;
 mod terminal;
+// Only Linux proves that a process has exited.
+#[cfg(not(feature = "portable"))]
+mod witness;
 
 use std::{fs, os::unix::process::CommandExt, process::Command};
 

@@ -85,6 +85,10 @@ fn is_right(evidence: &Evidence<'_>, life: LeaseLife, lease: &EndedLease) -> boo
             };
             asks && op.send <= end.at && op.may_have_happened()
         }),
+        EndCause::Exited { .. } => history.ops.iter().any(|op| {
+            let asks = matches!(&op.ask, Ask::Write(Write::Exit(exit)) if exit.id == life.id);
+            asks && op.send <= end.at && op.may_have_happened()
+        }),
         EndCause::Released { .. } => history.ops.iter().any(|op| {
             let asks = matches!(&op.ask, Ask::Write(Write::Release { ids, .. }) if ids.contains(&life.id));
             asks && op.send <= end.at && op.may_have_happened()

@@ -19,8 +19,8 @@ mod watcher;
 
 use tenure_replica::effect::{Answer, WatchOutput};
 use tenure_state::applied::Reply;
-use tenure_state::command::{LeaseDetails, LeaseTerms, NewLease, Write};
-use tenure_state::ids::{LeaseId, Nanos};
+use tenure_state::command::{Exit, LeaseDetails, LeaseTerms, NewLease, Write};
+use tenure_state::ids::{LeaseId, Nanos, ReleaseHash};
 
 use crate::clock::{Clock, MS, SEC};
 use crate::history::{Ask, Op, renewal_id};
@@ -181,8 +181,8 @@ impl Cx<'_> {
     /// The request for a new holder-only lease.
     pub fn grant_holder_only(&mut self, id: LeaseId, ttl: u64, details: LeaseDetails) -> Ask {
         self.world.holder_only.insert(id);
-        let terms =
-            LeaseTerms::new(id, Nanos(ttl)).with(LeaseDetails { renewal_id: renewal_id(id), ..details });
+        let details = LeaseDetails { renewal_id: renewal_id(id), release_hash: release_hash(id), ..details };
+        let terms = LeaseTerms::new(id, Nanos(ttl)).with(details);
         Ask::Write(Write::grant_all(vec![NewLease::new(terms)]))
     }
 
@@ -196,9 +196,17 @@ fn deadline(sent: Nanos, remaining: u64) -> Nanos {
     sent + Nanos((remaining - remaining / 100).saturating_sub(5 * MS))
 }
 
-/// The request with which a holder ends its holder-only lease.
+/// Every fourth holder-only lease has a witness.
+fn release_hash(id: LeaseId) -> Option<ReleaseHash> {
+    (id.0 % 4 == 0).then(|| ReleaseHash(i128::from(id.0).to_le_bytes()))
+}
+
+/// The request that ends a holder-only lease after its holder has stopped: from its witness, or else from the holder.
 fn release(id: LeaseId) -> Ask {
-    Ask::Write(Write::Release { ids: vec![id], reason: String::new(), renewal_ids: vec![renewal_id(id)] })
+    Ask::Write(match release_hash(id) {
+        Some(release_hash) => Write::Exit(Exit { id, release_hash, machine: "sim".to_owned() }),
+        None => Write::Release { ids: vec![id], reason: String::new(), renewal_ids: vec![renewal_id(id)] },
+    })
 }
 
 /// Whether the grant of [`Cx::grant_holder_only`] has succeeded.

@@ -7,6 +7,7 @@ mod readers;
 mod safety;
 mod semaphores;
 mod strict_caches;
+mod witnesses;
 
 use std::panic;
 use std::time::Duration;

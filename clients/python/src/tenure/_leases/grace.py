@@ -54,6 +54,7 @@ async def _renew(leases: Leases, lost: Lease) -> Lease:
         raise InvalidArgument(f"{lost.name} was already recovered. Use the session that `recover` has returned.")
     lease = lost.revived(sent_at, remaining_ms / 1000)
     leases.renewer.add(lease, sent_at, remaining_ms / 1000)
+    leases.tell_witness(lease, has_lock=False)
     return lease
 
 

@@ -5,7 +5,7 @@ import contextlib
 import math
 import secrets
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from .. import _arguments as arguments
 from .._net.reasons import of_refusal
@@ -19,6 +19,7 @@ from .monitor import LeaseMonitor
 from .orphans import Orphans
 from .renewer import BATCH_MAX, Renewer
 from .revoker import Revoker
+from .witness import Witness, WitnessRequest, warn_of_ttl
 
 # A grant of this many bytes is below the server's default limit for requests.
 GRANT_BYTES_MAX = 1_000_000
@@ -32,6 +33,11 @@ class GrantSpec:
     adaptation: Adaptation | None = None
     # The caller notices by itself if the lease ends.
     is_watched: bool = False
+    witness_request: WitnessRequest | None = None
+
+    def witnessed(self, address: str = "", *, waits_for_lock: bool = False) -> GrantSpec:
+        """Lets the agent end the lease when this process has exited, and the address refuses connections."""
+        return replace(self, witness_request=WitnessRequest.add_to(self.new, address, waits_for_lock))
 
 
 class _Grant(Write[wire.GrantResponse]):
@@ -57,6 +63,7 @@ class Leases:
             watches, self.renewer, lambda leases: self.give_up(leases, "its claim was deleted")
         )
         self._orphans = Orphans(self.cluster, self.revoker)
+        self._witness = Witness()
         self._granting: set[asyncio.Task[None]] = set()
         self._is_closed = False
 
@@ -148,10 +155,20 @@ class Leases:
                 lease.adaptation = grant_spec.adaptation
                 if lease.granted_ttl:
                     self.renewer.add(lease, sent_at, result.lease.remaining_ms / 1000)
+                if result.lease.has_release_token:
+                    lease.witness_request = grant_spec.witness_request
+                    self.tell_witness(lease, has_lock=bool(grant_spec.new.resource))
+                elif grant_spec.witness_request:
+                    warn_of_ttl("the cluster is too old for release tokens")
                 if not grant_spec.is_watched:
                     self._monitor.add(lease, grant_spec.new.resource)
                 results.append(lease)
         return results
+
+    def tell_witness(self, lease: Lease, *, has_lock: bool) -> None:
+        if (request := lease.witness_request) and (has_lock or not request.waits_for_lock) and not lease.is_witnessed:
+            lease.is_witnessed = True
+            self._witness.tell(lease.id, lease, request)
 
     async def grant_unheld(self, new: wire.NewLease) -> tuple[int, int]:
         """Grants a lease that nobody renews. Returns its ID and the revision."""

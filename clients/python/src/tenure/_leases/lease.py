@@ -9,6 +9,7 @@ from .._runtime import clock
 from .._wire import leases as wire
 from ..errors import Cause, LeaseLost, Loss
 from .hold import Hold
+from .witness import WitnessRequest
 
 UNANSWERED, LIFETIME_OVER = Loss(Cause.UNANSWERED), Loss(Cause.LIFETIME_OVER)
 
@@ -42,6 +43,8 @@ class Adaptation:
 
 class Lease(Hold):
     adaptation: Adaptation | None = None
+    witness_request: WitnessRequest | None = None
+    is_witnessed = False
     # It outlives the program.
     is_detached = False
     # Gets the deadline and the lease of each renewal that lists it as an exception.
@@ -76,7 +79,7 @@ class Lease(Hold):
         lease = copy.copy(self)
         del lease.ended
         Hold.__init__(lease, self.parent, clock.deadline(sent_at, remaining), self.own_ttl)
-        lease.token = None
+        lease.token, lease.is_witnessed = None, False
         return lease
 
     def note_ttl(self, ttl_ms: int) -> None:

@@ -229,6 +229,7 @@ class Locks:
         self, session: Lease, request: Request, end: float, answer_by: float
     ) -> tuple[Acquisition, Claim]:
         """Waits until it holds the lock. After any error or a cancellation, it leaves the queue."""
+        self._leases.tell_witness(session, has_lock=True)
         while True:
             local_queue = self._local_queues.of(session, request.name)
             if local_queue.contender_count and request.is_exclusive and now() >= end:

@@ -288,7 +288,11 @@ class Registrar:
 
     async def _own_lease(self) -> int:
         if self._lease is None:
-            self._lease = await self.core.session(self._spec)
+            grant_spec = self.core.grant_spec(self._spec)
+            # The workers of a server can outlive its process, so its port must be closed too.
+            if self.instance.port is not None:
+                grant_spec = grant_spec.witnessed(self.instance.endpoint)
+            self._lease = await self.core.leases.hold(grant_spec)
         return self._lease.id
 
     async def _write(self, key: kv.KeyValue, wanted: Instance) -> bool:

@@ -36,7 +36,7 @@ class ResponseHeader(_message.Message):
     def __init__(self, cluster_id: _Optional[int] = ..., member_id: _Optional[int] = ..., revision: _Optional[int] = ..., raft_term: _Optional[int] = ...) -> None: ...
 
 class Lease(_message.Message):
-    __slots__ = ("id", "state", "ttl_ms", "remaining_ms", "holder", "parent", "claims", "grace_ms", "key_count", "keys", "granted_at_unix_ms", "end", "lifetime_ms", "renewed_from", "late_ms", "reserved_for", "hidden", "claims_omitted", "holder_only", "secret", "waiting", "broken", "cache_prefix", "cache_revision", "first_key")
+    __slots__ = ("id", "state", "ttl_ms", "remaining_ms", "holder", "parent", "claims", "grace_ms", "key_count", "keys", "granted_at_unix_ms", "end", "lifetime_ms", "renewed_from", "late_ms", "reserved_for", "hidden", "claims_omitted", "holder_only", "secret", "waiting", "broken", "cache_prefix", "cache_revision", "first_key", "has_release_token")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +62,7 @@ class Lease(_message.Message):
     CACHE_PREFIX_FIELD_NUMBER: _ClassVar[int]
     CACHE_REVISION_FIELD_NUMBER: _ClassVar[int]
     FIRST_KEY_FIELD_NUMBER: _ClassVar[int]
+    HAS_RELEASE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     id: int
     state: State
     ttl_ms: int
@@ -87,7 +88,8 @@ class Lease(_message.Message):
     cache_prefix: bytes
     cache_revision: int
     first_key: bytes
-    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[State, str]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., grace_ms: _Optional[int] = ..., key_count: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., granted_at_unix_ms: _Optional[int] = ..., end: _Optional[_Union[End, _Mapping]] = ..., lifetime_ms: _Optional[int] = ..., renewed_from: _Optional[str] = ..., late_ms: _Optional[int] = ..., reserved_for: _Optional[str] = ..., hidden: _Optional[bool] = ..., claims_omitted: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., waiting: _Optional[bool] = ..., broken: _Optional[_Union[Broken, _Mapping]] = ..., cache_prefix: _Optional[bytes] = ..., cache_revision: _Optional[int] = ..., first_key: _Optional[bytes] = ...) -> None: ...
+    has_release_token: bool
+    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[State, str]] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., claims: _Optional[_Iterable[_Union[Claim, _Mapping]]] = ..., grace_ms: _Optional[int] = ..., key_count: _Optional[int] = ..., keys: _Optional[_Iterable[bytes]] = ..., granted_at_unix_ms: _Optional[int] = ..., end: _Optional[_Union[End, _Mapping]] = ..., lifetime_ms: _Optional[int] = ..., renewed_from: _Optional[str] = ..., late_ms: _Optional[int] = ..., reserved_for: _Optional[str] = ..., hidden: _Optional[bool] = ..., claims_omitted: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., waiting: _Optional[bool] = ..., broken: _Optional[_Union[Broken, _Mapping]] = ..., cache_prefix: _Optional[bytes] = ..., cache_revision: _Optional[int] = ..., first_key: _Optional[bytes] = ..., has_release_token: _Optional[bool] = ...) -> None: ...
 
 class Broken(_message.Message):
     __slots__ = ("resource", "token", "reason", "by", "at_unix_ms")
@@ -114,7 +116,7 @@ class Claim(_message.Message):
     def __init__(self, resource: _Optional[bytes] = ..., token: _Optional[int] = ..., ahead: _Optional[int] = ...) -> None: ...
 
 class End(_message.Message):
-    __slots__ = ("cause", "reason", "revision", "at_unix_ms", "renewed_ms_before", "new_leader_ms_before", "connection", "refused", "revoked_by", "released", "ago_ms")
+    __slots__ = ("cause", "reason", "revision", "at_unix_ms", "renewed_ms_before", "new_leader_ms_before", "connection", "refused", "revoked_by", "released", "ago_ms", "exited_on")
     class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CAUSE_UNSPECIFIED: _ClassVar[End.Cause]
@@ -138,6 +140,7 @@ class End(_message.Message):
     REVOKED_BY_FIELD_NUMBER: _ClassVar[int]
     RELEASED_FIELD_NUMBER: _ClassVar[int]
     AGO_MS_FIELD_NUMBER: _ClassVar[int]
+    EXITED_ON_FIELD_NUMBER: _ClassVar[int]
     cause: End.Cause
     reason: str
     revision: int
@@ -149,7 +152,8 @@ class End(_message.Message):
     revoked_by: str
     released: bool
     ago_ms: int
-    def __init__(self, cause: _Optional[_Union[End.Cause, str]] = ..., reason: _Optional[str] = ..., revision: _Optional[int] = ..., at_unix_ms: _Optional[int] = ..., renewed_ms_before: _Optional[int] = ..., new_leader_ms_before: _Optional[int] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., refused: _Optional[str] = ..., revoked_by: _Optional[str] = ..., released: _Optional[bool] = ..., ago_ms: _Optional[int] = ...) -> None: ...
+    exited_on: str
+    def __init__(self, cause: _Optional[_Union[End.Cause, str]] = ..., reason: _Optional[str] = ..., revision: _Optional[int] = ..., at_unix_ms: _Optional[int] = ..., renewed_ms_before: _Optional[int] = ..., new_leader_ms_before: _Optional[int] = ..., connection: _Optional[_Union[Connection, _Mapping]] = ..., refused: _Optional[str] = ..., revoked_by: _Optional[str] = ..., released: _Optional[bool] = ..., ago_ms: _Optional[int] = ..., exited_on: _Optional[str] = ...) -> None: ...
 
 class Connection(_message.Message):
     __slots__ = ("address", "closed_ms_before")
@@ -160,7 +164,7 @@ class Connection(_message.Message):
     def __init__(self, address: _Optional[str] = ..., closed_ms_before: _Optional[int] = ...) -> None: ...
 
 class NewLease(_message.Message):
-    __slots__ = ("id", "ttl_ms", "holder", "parent", "grace_ms", "resource", "value", "only_if_free", "keys", "lifetime_ms", "forget", "reserved", "holder_only", "secret", "cache_prefix")
+    __slots__ = ("id", "ttl_ms", "holder", "parent", "grace_ms", "resource", "value", "only_if_free", "keys", "lifetime_ms", "forget", "reserved", "holder_only", "secret", "cache_prefix", "release_hash")
     ID_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
@@ -176,6 +180,7 @@ class NewLease(_message.Message):
     HOLDER_ONLY_FIELD_NUMBER: _ClassVar[int]
     SECRET_FIELD_NUMBER: _ClassVar[int]
     CACHE_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_HASH_FIELD_NUMBER: _ClassVar[int]
     id: int
     ttl_ms: int
     holder: str
@@ -191,7 +196,8 @@ class NewLease(_message.Message):
     holder_only: bool
     secret: str
     cache_prefix: bytes
-    def __init__(self, id: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., grace_ms: _Optional[int] = ..., resource: _Optional[bytes] = ..., value: _Optional[bytes] = ..., only_if_free: _Optional[bool] = ..., keys: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ..., lifetime_ms: _Optional[int] = ..., forget: _Optional[bool] = ..., reserved: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., cache_prefix: _Optional[bytes] = ...) -> None: ...
+    release_hash: bytes
+    def __init__(self, id: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., holder: _Optional[str] = ..., parent: _Optional[int] = ..., grace_ms: _Optional[int] = ..., resource: _Optional[bytes] = ..., value: _Optional[bytes] = ..., only_if_free: _Optional[bool] = ..., keys: _Optional[_Iterable[_Union[KeyValue, _Mapping]]] = ..., lifetime_ms: _Optional[int] = ..., forget: _Optional[bool] = ..., reserved: _Optional[bool] = ..., holder_only: _Optional[bool] = ..., secret: _Optional[str] = ..., cache_prefix: _Optional[bytes] = ..., release_hash: _Optional[bytes] = ...) -> None: ...
 
 class KeyValue(_message.Message):
     __slots__ = ("key", "value")
@@ -278,6 +284,24 @@ class RevokeResponse(_message.Message):
     header: ResponseHeader
     not_found: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., not_found: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ReportExitRequest(_message.Message):
+    __slots__ = ("id", "release_token", "machine")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    MACHINE_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    release_token: str
+    machine: str
+    def __init__(self, id: _Optional[int] = ..., release_token: _Optional[str] = ..., machine: _Optional[str] = ...) -> None: ...
+
+class ReportExitResponse(_message.Message):
+    __slots__ = ("header", "ended")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    header: ResponseHeader
+    ended: bool
+    def __init__(self, header: _Optional[_Union[ResponseHeader, _Mapping]] = ..., ended: _Optional[bool] = ...) -> None: ...
 
 class BreakRequest(_message.Message):
     __slots__ = ("resource", "lease", "token", "reason", "reason_lease")

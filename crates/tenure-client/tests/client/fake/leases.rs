@@ -64,6 +64,13 @@ impl Leases for Member {
         Ok(Response::new(pb::GrantResponse { header, results }))
     }
 
+    async fn report_exit(
+        &self,
+        _: Request<pb::ReportExitRequest>,
+    ) -> Result<Response<pb::ReportExitResponse>, Status> {
+        Err(Status::unimplemented("the fake has no release tokens"))
+    }
+
     async fn keep_alive(
         &self,
         request: Request<Streaming<pb::KeepAliveRequest>>,

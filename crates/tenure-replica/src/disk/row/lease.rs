@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tenure_state::applied::{EndCause, EndedKey, EndedLease, LeaseRow};
 use tenure_state::caches::CachePrefix;
 use tenure_state::command::{Broken, LeaseDetails, LeaseTerms};
-use tenure_state::ids::{LeaseId, Nanos, Revision};
+use tenure_state::ids::{LeaseId, Nanos, ReleaseHash, Revision};
 
 use super::parts::{Content, put_bytes, put_i64, put_text, put_u32, put_u64};
 
@@ -15,6 +15,7 @@ const RESERVED: u8 = 2;
 const HOLDER_ONLY: u8 = 4;
 const CACHE: u8 = 8;
 const BROKEN: u8 = 16;
+const RELEASE_HASH: u8 = 32;
 /// A flag in the cause of an end: the name of a user follows the reason.
 const BY_USER: u8 = 0x80;
 
@@ -47,6 +48,7 @@ fn put_details(out: &mut Vec<u8>, details: &LeaseDetails) {
         reserved,
         renewal_id,
         cache_prefix,
+        release_hash,
         broken,
     } = details;
     put_u64(out, grace.0);
@@ -56,6 +58,7 @@ fn put_details(out: &mut Vec<u8>, details: &LeaseDetails) {
             | flag_if(*reserved, RESERVED)
             | flag_if(details.is_holder_only(), HOLDER_ONLY)
             | flag_if(cache_prefix.is_some(), CACHE)
+            | flag_if(release_hash.is_some(), RELEASE_HASH)
             | flag_if(broken.is_some(), BROKEN),
     );
     put_text(out, holder);
@@ -66,6 +69,9 @@ fn put_details(out: &mut Vec<u8>, details: &LeaseDetails) {
     }
     if let Some(prefix) = cache_prefix {
         put_bytes(out, prefix);
+    }
+    if let Some(hash) = release_hash {
+        out.extend_from_slice(&hash.0);
     }
     if let Some(Broken { resource, token, reason, by, at }) = broken.as_deref() {
         put_bytes(out, resource);
@@ -117,6 +123,7 @@ pub(super) fn put_ended(out: &mut Vec<u8>, lease: &EndedLease) {
         EndCause::ParentExpired => (4, ""),
         EndCause::ParentRevoked => (5, ""),
         EndCause::Released { reason } => (6, &**reason),
+        EndCause::Exited { machine } => (7, &**machine),
     };
     out.push(cause | flag_if(revoked_by.is_some(), BY_USER));
     put_text(out, reason);
@@ -143,9 +150,9 @@ impl Content<'_> {
 
     fn details(&mut self) -> Option<LeaseDetails> {
         let [grace, lifetime] = [self.u64()?, self.u64()?].map(Nanos);
-        let [flags] = self
-            .number::<1>()
-            .filter(|[flags]| flags & !(FORGET | RESERVED | HOLDER_ONLY | CACHE | BROKEN) == 0)?;
+        let [flags] = self.number::<1>().filter(|[flags]| {
+            flags & !(FORGET | RESERVED | HOLDER_ONLY | CACHE | BROKEN | RELEASE_HASH) == 0
+        })?;
         Some(LeaseDetails {
             grace,
             lifetime,
@@ -160,6 +167,7 @@ impl Content<'_> {
                 LeaseId(self.i64().filter(|id| *id != 0)?)
             },
             cache_prefix: if flags & CACHE == 0 { None } else { Some(self.bytes()?.into()) },
+            release_hash: if flags & RELEASE_HASH == 0 { None } else { Some(ReleaseHash(self.number()?)) },
             broken: if flags & BROKEN == 0 { None } else { Some(self.broken()?.into()) },
         })
     }
@@ -197,6 +205,7 @@ impl Content<'_> {
         let cause = match cause & !BY_USER {
             3 => EndCause::Revoked { reason: reason.into() },
             6 => EndCause::Released { reason: reason.into() },
+            7 => EndCause::Exited { machine: reason.into() },
             _ if !reason.is_empty() => return None,
             1 => EndCause::NotRenewed,
             2 => EndCause::LifetimeOver,

@@ -48,13 +48,16 @@ prop_compose! {
     fn details()(
         texts: [String; 2], resource in bytes(0..20), times: [u64; 2], forget: bool, reserved: bool, any: bool,
         renewal_id: Option<i64>, prefix in prop::option::of(bytes(1..20)), broken in prop::option::of(broken()),
+        hash: Option<[u8; 16]>,
     ) -> LeaseDetails {
         let [holder, user] = texts;
         let [grace, lifetime] = times.map(Nanos);
         let renewal_id = renewal_id.map_or(LeaseId::NONE, LeaseId);
         let cache_prefix = prefix.map(|prefix| prefix[..].into());
         let broken = broken.map(Arc::new);
-        let details = LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved, renewal_id, cache_prefix, broken };
+        let release_hash = hash.map(tenure_state::ids::ReleaseHash);
+        let details =
+            LeaseDetails { holder, user, resource, grace, lifetime, forget, reserved, renewal_id, cache_prefix, release_hash, broken };
         if any { details } else { LeaseDetails::default() }
     }
 }
@@ -73,13 +76,14 @@ prop_compose! {
 
 prop_compose! {
     fn ended()(
-        row in lease(), number in 0..=COUNT_MAX, ended_at: u64, revision in count(), cause in 0..6_usize,
+        row in lease(), number in 0..=COUNT_MAX, ended_at: u64, revision in count(), cause in 0..7_usize,
         reason: String, numbers: [u64; 3], keys in prop::collection::vec((bytes(0..20), count()), 0..3),
     ) -> EndedLease {
         let causes = [
             EndCause::NotRenewed,
             EndCause::LifetimeOver,
             EndCause::Revoked { reason: reason.as_str().into() },
+            EndCause::Exited { machine: reason.as_str().into() },
             EndCause::Released { reason: reason.into() },
             EndCause::ParentExpired,
             EndCause::ParentRevoked,
@@ -107,7 +111,7 @@ prop_compose! {
     fn head()(
         numbers: [u64; 2], counts in prop::array::uniform2(0..=COUNT_MAX),
         revision in count(), compacted in count(), scrubbed in at(),
-        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..=CLAIMS_FORMAT,
+        alarms in prop::collection::vec((any::<u64>(), 0..5_usize), 0..4), format in 0..=EXIT_FORMAT,
         enabled: bool, auth_revision in 1..=COUNT_MAX, compact: Option<bool>,
         cache_prefixes in prop::collection::vec(cache_prefix(), 0..3),
     ) -> Head {
@@ -313,6 +317,7 @@ fn rows_before_the_new_format_are_as_older_versions_write_them() {
     assert_eq!(format_of(&Meta { format: TIMELINE_FORMAT, ..meta.clone() }), 10);
     assert_eq!(format_of(&Meta { format: ENQUEUE_FORMAT, ..meta.clone() }), 11);
     assert_eq!(format_of(&Meta { format: CLAIMS_FORMAT, ..meta.clone() }), 12);
+    assert_eq!(format_of(&Meta { format: EXIT_FORMAT, ..meta.clone() }), 13);
     assert_eq!(format_of(&Meta { format: HISTORY_FORMAT, ..meta }), 9);
 }
 

@@ -19,6 +19,8 @@ pub enum Fate {
     Expired,
     /// The key was deleted because its lease was revoked. With `released`, the holder did that itself.
     Revoked { released: bool },
+    /// The key was deleted because the process that held its lease exited on this machine.
+    Exited { machine: String },
     /// The key was deleted. Without `by_request`, it is unknown whether a request or the end of its lease did that.
     Deleted { by_request: bool },
     /// The key was a claim on a lock, and the user `by` broke this lock.
@@ -33,9 +35,10 @@ impl Fate {
         match (&change.ended, broken) {
             _ if change.exists => Fate::Exists,
             (Some(lease), _) if lease.state() == State::Expired => Fate::Expired,
-            (Some(lease), _) => {
-                Fate::Revoked { released: lease.end.as_ref().is_some_and(|end| end.released) }
-            }
+            (Some(lease), _) => match lease.end.clone().unwrap_or_default() {
+                end if end.exited_on.is_empty() => Fate::Revoked { released: end.released },
+                end => Fate::Exited { machine: end.exited_on },
+            },
             (None, Some(Broken { resource, by, reason, .. })) => {
                 Fate::LockBroken { resource: Text(resource), by: given(by), reason: given(reason) }
             }
@@ -55,6 +58,7 @@ pub(super) fn describe(explanation: &KeyExplanation) -> String {
         Fate::Expired => because("its lease expired"),
         Fate::Revoked { released: false } => because("its lease was revoked"),
         Fate::Revoked { released: true } => because("its lease was released"),
+        Fate::Exited { machine } => because(&format!("its process exited on {}", Text(machine.into()))),
         Fate::LockBroken { resource, by, reason } => {
             because(&format!("the lock {}", Event::Broken { resource, by, reason }))
         }

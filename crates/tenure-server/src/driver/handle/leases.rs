@@ -2,11 +2,11 @@
 //! force), and manage strict caches.
 
 use bytes::Bytes;
-use tenure_replica::effect::Answer;
+use tenure_replica::effect::{Answer, Header};
 use tenure_replica::input::{Consistency, Input, Read};
 use tenure_state::applied::{Reply, TxnReply};
 use tenure_state::caches::CachePrefix;
-use tenure_state::command::{Break, ENQUEUE_FORMAT, STRICT_FORMAT, Txn, Valid, Write};
+use tenure_state::command::{Break, ENQUEUE_FORMAT, EXIT_FORMAT, Exit, STRICT_FORMAT, Txn, Valid, Write};
 use tenure_state::ids::{LeaseId, Revision};
 use tenure_state::refusal::Refusal;
 
@@ -38,6 +38,23 @@ impl Handle {
         }
         let (header, not_found) = self.release(vec![id], String::new(), Vec::new()).await?;
         if not_found.is_empty() { Ok((header, ())) } else { Err(Refusal::LeaseNotFound.into()) }
+    }
+
+    /// Whether all members know release tokens.
+    pub(crate) fn has_release_tokens(&self) -> bool {
+        self.published_status().entry_format() >= EXIT_FORMAT
+    }
+
+    /// Returns whether the lease has ended. Anybody can call this, so a wrong token writes nothing to the log.
+    pub(crate) async fn report_exit(&self, exit: Exit) -> Answered<bool> {
+        let response = only!(Answer::ReleaseHash(hash) => hash);
+        let (header, hash) =
+            self.read(Read::ReleaseHash(exit.id), Consistency::Linearizable, response).await?;
+        if hash != Some(exit.release_hash) {
+            return Ok((Header { revision: Revision::ZERO, ..header }, false));
+        }
+        let response = only!(Reply::RevokeAll { not_found, revision } => (revision, not_found.is_empty()));
+        self.write(Write::Exit(exit), response).await
     }
 
     /// Runs a transaction that joins a queue. Also returns whether waiting claims get markers, which needs a finished upgrade.

@@ -10,11 +10,11 @@ use tenure_replica::input::{
     KeyPrefixes, LeaseCursor, LeaseQuery, LeaseState, NamePart, PageEnd, QueuePlace, QueueQuery,
 };
 use tenure_state::caches::{self, PREFIX_BYTES_MAX, is_valid_prefix};
-use tenure_state::command::{Break, Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
+use tenure_state::command::{Break, Exit, Flaw, LeaseDetails, LeaseTerms, NewLease, Valid};
 use tenure_state::ids::{LeaseId, Nanos, Revision};
 use tonic::{Code, Status};
 
-use super::secret::Secret;
+use super::secret::{self, Secret};
 use crate::edge::random_lease_id;
 
 /// The largest number of leases, IDs or keys in one message.
@@ -97,6 +97,7 @@ fn new_lease(lease: pb::NewLease) -> Result<Asked, String> {
         holder_only,
         secret,
         cache_prefix,
+        release_hash,
     } = lease;
     let is_cache = !cache_prefix.is_empty();
     let ttl_ms = if is_cache { cache_ttl_ms(&cache_prefix, ttl_ms)? } else { ttl_ms };
@@ -133,6 +134,7 @@ fn new_lease(lease: pb::NewLease) -> Result<Asked, String> {
         reserved,
         renewal_id: secret.as_ref().map_or(LeaseId::NONE, |secret| secret.renewal_id(id)),
         cache_prefix: is_cache.then(|| cache_prefix[..].into()),
+        release_hash: secret::release_hash(&release_hash)?,
         broken: None,
     };
     let lease = NewLease {
@@ -220,6 +222,19 @@ pub(super) fn revoke(request: pb::RevokeRequest) -> Result<Revocation, Status> {
     let renewal_ids =
         || secret.iter().flat_map(|secret| ids.iter().map(|id| secret.renewal_id(*id))).collect();
     Ok(Revocation { release: release.then(renewal_ids), ids, reason })
+}
+
+pub(super) fn exit(request: pb::ReportExitRequest) -> Result<Exit, Status> {
+    let pb::ReportExitRequest { id, release_token, machine } = request;
+    check_text("machine", &machine).map_err(invalid)?;
+    if machine.is_empty() {
+        return Err(invalid("machine must not be empty".to_owned()));
+    }
+    Ok(Exit {
+        id: LeaseId(id),
+        release_hash: secret::hash_of_token(&release_token).map_err(invalid)?,
+        machine,
+    })
 }
 
 pub(super) fn break_claim(request: pb::BreakRequest, request_bytes_max: usize) -> Result<Break, Status> {

@@ -1,8 +1,9 @@
 //! The secrets of *holder-only* leases, which only a client that knows the secret can renew. The server derives a *renewal ID* from the
-//! secret and the lease's ID. The Raft log and the state contain only this ID, never the secret.
+//! secret and the lease's ID. The Raft log and the state contain only this ID, never the secret. Likewise, they contain only the hash of a
+//! *release token*.
 
 use sha2::{Digest, Sha256};
-use tenure_state::ids::LeaseId;
+use tenure_state::ids::{LeaseId, ReleaseHash};
 
 /// A shorter secret could be guessed.
 const BYTES_MIN: usize = 16;
@@ -34,6 +35,23 @@ impl Secret {
         let hash = Sha256::new().chain_update(lease.0.to_be_bytes()).chain_update(&self.0).finalize();
         // It must not be 0. The IDs that servers and clients choose are positive.
         LeaseId(i64::from_be_bytes(*hash.first_chunk().expect("a hash is longer than that")) | i64::MIN)
+    }
+}
+
+/// The hash in a grant. `None` if the field is empty.
+pub(super) fn release_hash(sha256: &[u8]) -> Result<Option<ReleaseHash>, String> {
+    match sha256.len() {
+        0 | 32 => Ok(sha256.first_chunk().copied().map(ReleaseHash)),
+        len => Err(format!("release_hash has {len} bytes; a SHA-256 has 32")),
+    }
+}
+
+pub(super) fn hash_of_token(token: &str) -> Result<ReleaseHash, String> {
+    match token.len() {
+        BYTES_MIN..=BYTES_MAX => {
+            Ok(ReleaseHash(*Sha256::digest(token).first_chunk().expect("a hash is longer")))
+        }
+        len => Err(format!("release_token has {len} bytes; it must have {BYTES_MIN} to {BYTES_MAX}")),
     }
 }
 

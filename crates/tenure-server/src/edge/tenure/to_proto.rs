@@ -24,6 +24,8 @@ use crate::driver::denied_renewals::{Denied, DeniedRenewals};
 use crate::edge::Context;
 use crate::renewals::renewers::Renewers;
 
+pub(super) const EXITED: &str = "its process exited";
+
 /// An upper bound for the size of a response without its leases.
 const ENVELOPE_BYTES: usize = 160;
 /// A renewal can be applied this long after its connection was closed. A later one came from another connection.
@@ -260,13 +262,16 @@ impl Describer {
             lease;
         let state = state(LeaseState::of_ended(lease));
         let released = matches!(cause, EndCause::Released { .. });
-        let (cause, reason) = match cause {
-            EndCause::NotRenewed => (pb::end::Cause::NotRenewed, ""),
-            EndCause::LifetimeOver => (pb::end::Cause::LifetimeOver, ""),
-            EndCause::Revoked { reason } | EndCause::Released { reason } => {
-                (pb::end::Cause::RevokedByClient, &**reason)
+        let reason = reason(cause);
+        let exited_on =
+            if let EndCause::Exited { machine } = cause { machine.to_string() } else { String::new() };
+        let cause = match cause {
+            EndCause::NotRenewed => pb::end::Cause::NotRenewed,
+            EndCause::LifetimeOver => pb::end::Cause::LifetimeOver,
+            EndCause::Revoked { .. } | EndCause::Released { .. } | EndCause::Exited { .. } => {
+                pb::end::Cause::RevokedByClient
             }
-            EndCause::ParentExpired | EndCause::ParentRevoked => (pb::end::Cause::ParentEnded, ""),
+            EndCause::ParentExpired | EndCause::ParentRevoked => pb::end::Cause::ParentEnded,
         };
         let before = |at: Nanos| ended_at.saturating_sub(at).as_millis();
         let renewed_at = lease.renewed_at();
@@ -289,7 +294,8 @@ impl Describer {
             broken: broken(terms, date),
             end: Some(pb::End {
                 cause: cause.into(),
-                reason: reason.to_owned(),
+                reason,
+                exited_on,
                 revoked_by: lease.revoked_by.as_deref().unwrap_or_default().to_owned(),
                 revision: revision.0,
                 at_unix_ms,
@@ -346,6 +352,15 @@ impl Describer {
         let closed_ms_before =
             closed_at.map_or(0, |at| ended_at.saturating_sub(at.max(renewed_at)).as_millis().max(1));
         Some(pb::Connection { address: renewer.address.to_string(), closed_ms_before })
+    }
+}
+
+/// Why a client has ended a lease, for people to read.
+pub(super) fn reason(cause: &EndCause) -> String {
+    match cause {
+        EndCause::Revoked { reason } | EndCause::Released { reason } => reason.to_string(),
+        EndCause::Exited { machine } => format!("{EXITED} on {machine}"),
+        _ => String::new(),
     }
 }
 
@@ -407,6 +422,7 @@ fn granted(terms: &LeaseTerms) -> pb::Lease {
         grace_ms: details.grace.as_millis(),
         lifetime_ms: details.lifetime.as_millis(),
         holder_only: details.is_holder_only(),
+        has_release_token: details.release_hash.is_some(),
         cache_prefix: details.cache_prefix.as_deref().map(Bytes::copy_from_slice).unwrap_or_default(),
         ..pb::Lease::default()
     }

@@ -65,12 +65,13 @@ const ETCD: [(&str, &str); 52] = [
 ];
 
 /// Paths below `/tenure/v1/`.
-const TENURE: [(&str, &str); 19] = [
+const TENURE: [(&str, &str); 20] = [
     ("leases/grant", "/tenure.v1.Leases/Grant"),
     ("leases/grantreserved", "/tenure.v1.Leases/GrantReserved"),
     ("leases/grantholderonly", "/tenure.v1.Leases/GrantHolderOnly"),
     ("leases/keepalive", "/tenure.v1.Leases/KeepAlive"),
     ("leases/revoke", "/tenure.v1.Leases/Revoke"),
+    ("leases/reportexit", "/tenure.v1.Leases/ReportExit"),
     ("leases/break", "/tenure.v1.Leases/Break"),
     ("leases/list", "/tenure.v1.Leases/List"),
     ("leases/listqueues", "/tenure.v1.Leases/ListQueues"),

@@ -33,7 +33,7 @@ impl Kind {
 }
 
 /// All methods, with their kinds. Calls of other methods are not counted, so that clients cannot add metrics with invented names.
-pub(crate) const METHODS: [(&str, Kind); 70] = {
+pub(crate) const METHODS: [(&str, Kind); 71] = {
     use Kind::{BidiStream, ServerStream, Unary};
     [
         ("/etcdserverpb.KV/Range", Unary),
@@ -90,6 +90,7 @@ pub(crate) const METHODS: [(&str, Kind); 70] = {
         ("/tenure.v1.Leases/GrantHolderOnly", Unary),
         ("/tenure.v1.Leases/KeepAlive", BidiStream),
         ("/tenure.v1.Leases/Revoke", Unary),
+        ("/tenure.v1.Leases/ReportExit", Unary),
         ("/tenure.v1.Leases/Break", Unary),
         ("/tenure.v1.Leases/List", Unary),
         ("/tenure.v1.Leases/ListQueues", Unary),

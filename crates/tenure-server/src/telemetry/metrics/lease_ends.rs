@@ -22,7 +22,7 @@ impl LeaseEnds {
         for lease in leases {
             counts[match lease.cause {
                 EndCause::NotRenewed => 0,
-                EndCause::Revoked { .. } | EndCause::Released { .. } => 1,
+                EndCause::Revoked { .. } | EndCause::Released { .. } | EndCause::Exited { .. } => 1,
                 EndCause::ParentExpired | EndCause::ParentRevoked => 2,
                 EndCause::LifetimeOver => 3,
             }] += 1;

@@ -14,8 +14,8 @@ use tenure_state::applied::{
 };
 use tenure_state::caches::CachePrefix;
 use tenure_state::command::{
-    Alarm, AlarmAction, Command, Compare, CompareResult, CompareTarget, Entry, LEASES_FORMAT, MemberChange,
-    NewLease, Op, Put, PutLease, Range, SortOrder, SortTarget, Txn, Write,
+    Alarm, AlarmAction, Command, Compare, CompareResult, CompareTarget, Entry, Exit, LEASES_FORMAT,
+    MemberChange, NewLease, Op, Put, PutLease, Range, SortOrder, SortTarget, Txn, Write,
 };
 use tenure_state::ids::{LeaseId, MemberId, Nanos, Revision, RevisionAt};
 use tenure_state::key::KeyRange;
@@ -229,6 +229,14 @@ impl Model {
                 let not_found = self.release(ids, reason, renewal_ids);
                 return Ok(Reply::RevokeAll { not_found, revision: Revision(self.revision()) });
             }
+            Write::Exit(Exit { id, release_hash, machine }) => {
+                let hash = self.leases.get(id).and_then(|row| row.terms.details().release_hash);
+                let not_found = match hash == Some(*release_hash) {
+                    true => self.revoke(&[*id], &EndCause::Exited { machine: machine.as_str().into() }),
+                    false => vec![*id],
+                };
+                return Ok(Reply::RevokeAll { not_found, revision: Revision(self.revision()) });
+            }
             Write::Break(claim) => {
                 let is_broken = self.break_claim(claim, entry.user.as_deref());
                 return Ok(Reply::Break { is_broken, revision: Revision(self.revision()) });
@@ -354,6 +362,7 @@ impl Model {
                     | Write::Revoke { .. }
                     | Write::RevokeAll { .. }
                     | Write::Release { .. }
+                    | Write::Exit(_)
                     | Write::Break(_)
                     | Write::AllowCaches { .. }
             ),

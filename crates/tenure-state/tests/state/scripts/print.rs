@@ -105,6 +105,7 @@ pub fn ended(lease: &EndedLease) -> String {
         EndCause::Revoked { reason } if reason.is_empty() => "revoked".to_string(),
         EndCause::Revoked { reason } => format!("revoked ({reason})"),
         EndCause::Released { reason } => format!("released ({reason})"),
+        EndCause::Exited { machine } => format!("exited on {machine}"),
         EndCause::ParentExpired => "its parent expired".to_string(),
         EndCause::ParentRevoked => "its parent was revoked".to_string(),
     };

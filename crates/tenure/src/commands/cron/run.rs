@@ -12,7 +12,7 @@ use tokio::{
 
 use super::failure;
 use crate::{
-    child::{Child, LEFTOVERS_MAX, Leftovers, Signals},
+    child::{Child, LEFTOVERS_MAX, Leftovers, Signals, Witness},
     cli,
     commands::{CLEANUP_TIMEOUT, user_and_host, watch::Outages},
     exit::{self, Failure},
@@ -26,7 +26,7 @@ const CANNOT_EXECUTE: i32 = 126;
 /// The pause between two attempts to reach the cluster at the start.
 const START_PAUSE: Duration = Duration::from_secs(1);
 
-pub async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
+pub async fn run(client: &Client, witness: &Witness, args: cli::CronRun) -> Result<()> {
     let cli::CronRun { name, every, tz, missed, timeout: time_limit, no_overlap, host, command } = args;
     let schedule = Schedule::parse(&every, &tz).map_err(|error| Failure::Usage(error.to_string()))?;
     let missed = match missed {
@@ -52,7 +52,7 @@ pub async fn run(client: &Client, args: cli::CronRun) -> Result<()> {
     }
     tokio::spawn(report(shown(name.as_bytes()), Outages::new(job.outage(), "reconnected"), job.notices()));
 
-    let mut runner = Runner { name, command, signals, is_stopping: false };
+    let mut runner = Runner { name, command, witness, signals, is_stopping: false };
     while !runner.is_stopping {
         let run = tokio::select! {
             biased;
@@ -106,9 +106,10 @@ async fn report(name: String, mut outages: Outages, mut notices: Receiver<JobNot
     }
 }
 
-struct Runner {
+struct Runner<'a> {
     name: String,
     command: Vec<OsString>,
+    witness: &'a Witness,
     signals: Signals,
     is_stopping: bool,
 }
@@ -119,7 +120,7 @@ enum End {
     Stopped(Stop),
 }
 
-impl Runner {
+impl Runner<'_> {
     async fn perform(&mut self, run: Run) -> Result<()> {
         let name = shown(self.name.as_bytes());
         print::note(&format!("running {name}, scheduled for {}", date(run.scheduled() * 1000)));
@@ -155,6 +156,7 @@ impl Runner {
 
     async fn execute(&mut self, run: &Run) -> Result<End> {
         let mut options = Child::options(&self.command, Leftovers::Kill)
+            .witness(self.witness)
             .env("TENURE_JOB", &self.name)
             .env("TENURE_SCHEDULED", run.scheduled().to_string());
         if let Some(time_left) = time_until_kill(run) {

@@ -36,6 +36,7 @@ fn outcome(turn: &Turn) -> String {
     match (&turn.broken, &turn.end) {
         _ if turn.until_revision.is_none() => "still held".to_owned(),
         (Some(broken), _) => with_details("broken", &broken.by, &broken.reason),
+        (None, Some(end)) if !end.exited_on.is_empty() => end.reason.clone(),
         (None, Some(end)) if !end.released => {
             with_details(&end.cause.replace('_', " "), &end.revoked_by, &end.reason)
         }

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::nested;
 use crate::{
-    child::{Child, Leftovers, Signals},
+    child::{Child, Leftovers, Signals, Witness},
     exit::{self, Failure},
     print::{self, shown},
 };
@@ -27,7 +27,13 @@ const RENEWAL_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const REASON_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Returns when all processes of the command have ended. Without a command, holds the lock until a signal.
-pub async fn hold(name: &Bytes, lock: &Lock, command: &[OsString], signals: &mut Signals) -> Result<()> {
+pub async fn hold(
+    name: &Bytes,
+    lock: &Lock,
+    command: &[OsString],
+    witness: &Witness,
+    signals: &mut Signals,
+) -> Result<()> {
     let mut lost = pin!(lock.lost());
     let lease = lock.session().id();
     if command.is_empty() {
@@ -46,7 +52,7 @@ pub async fn hold(name: &Bytes, lock: &Lock, command: &[OsString], signals: &mut
             let why = taken(name, lock, loss).await;
             return Err(Failure::LeaseLost(format!("{why}; the command was not started (lease {lease})")).into());
         }
-        child = start(name, lock, command) => child?,
+        child = start(name, lock, command, witness) => child?,
     };
     let mut is_stopping = false;
     let loss = loop {
@@ -85,13 +91,13 @@ pub async fn hold(name: &Bytes, lock: &Lock, command: &[OsString], signals: &mut
     Err(Failure::Silent(exit::LEASE_LOST).into())
 }
 
-async fn start(name: &Bytes, lock: &Lock, command: &[OsString]) -> Result<Child> {
+async fn start(name: &Bytes, lock: &Lock, command: &[OsString], witness: &Witness) -> Result<Child> {
     let session = lock.session().clone();
     // While the lock is at risk, the command would be stopped at once.
     while !matches!(session.state(), SessionState::Held { .. }) {
         sleep(RENEWAL_POLL_INTERVAL).await;
     }
-    let mut options = Child::options(command, Leftovers::Await);
+    let mut options = Child::options(command, Leftovers::Await).witness(witness);
     for (variable, value) in nested::environment(name, lock) {
         options = options.env(variable, value);
     }

@@ -10,11 +10,15 @@ use super::{
     hold,
     wait::{Kind, Waiter},
 };
-use crate::{child::Signals, cli, exit, lease_secret};
+use crate::{
+    child::{Signals, Witness},
+    cli, exit, lease_secret,
+};
 
 /// Without a command, holds the lock until a signal.
 pub async fn run(
     client: &Client,
+    witness: &Witness,
     name: Bytes,
     kind: Kind,
     hold: cli::Hold,
@@ -22,7 +26,7 @@ pub async fn run(
 ) -> Result<()> {
     let mut signals = Signals::catch()?;
     // New locks get the secret of those further out, so that one variable is enough for all.
-    let client = lease_secret::holder(client, None);
+    let client = lease_secret::holder(&witness.client(client), None);
     let mut waiter = Waiter::new(&client, &name, kind, hold);
     let acquired = tokio::select! {
         acquired = waiter.acquire() => acquired,
@@ -30,7 +34,7 @@ pub async fn run(
     };
     match acquired {
         Ok(lock) => {
-            let ended = hold::hold(&name, &lock, &command, &mut signals).await;
+            let ended = hold::hold(&name, &lock, &command, witness, &mut signals).await;
             waiter.leave().await;
             ended
         }

@@ -20,7 +20,7 @@ use tokio::{
 
 use super::failure;
 use crate::{
-    child::{Child, Event, Leftovers, Signals, is_stop},
+    child::{Child, Event, Leftovers, Signals, Witness, is_stop},
     cli,
     commands::{CLEANUP_TIMEOUT, host_name},
     duration::show,
@@ -35,7 +35,12 @@ const WARNINGS_MAX: usize = 8;
 /// Success, SIGINT and SIGTERM. A service manager signals all processes at once, so the service can end before we see the signal.
 const CLEAN_CODES: [u8; 3] = [0, 130, 143];
 
-pub async fn register(client: &Client, services: &Services, args: cli::ServiceRegister) -> Result<()> {
+pub async fn register(
+    client: &Client,
+    services: &Services,
+    witness: &Witness,
+    args: cli::ServiceRegister,
+) -> Result<()> {
     let cli::ServiceRegister {
         name,
         port,
@@ -95,7 +100,12 @@ pub async fn register(client: &Client, services: &Services, args: cli::ServiceRe
             why = teller.tell() => (Err(Failure::LeaseLost(why).into()), false),
         }
     } else {
-        match Child::options(&command, Leftovers::Kill).own_group(!drain.is_zero()).start().await {
+        match Child::options(&command, Leftovers::Kill)
+            .witness(witness)
+            .own_group(!drain.is_zero())
+            .start()
+            .await
+        {
             Ok(child) => tokio::select! {
                 (status, was_stopped) = while_running(child, &registration, drain, stopping_for, &mut signals) => {
                     (exit::like(status), !was_stopped && !CLEAN_CODES.contains(&exit::code_of_status(status)))

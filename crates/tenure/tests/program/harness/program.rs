@@ -33,6 +33,8 @@ pub fn program(name: impl AsRef<OsStr>, arguments: &[&str]) -> Command {
             command.env_remove(name);
         }
     }
+    // The agent of one test must not become the witness of another.
+    command.env("TENURE_AGENT_SOCKET", "off");
     if is_secured() {
         command.envs(APP.variables()).env("TENURE_DIAL_TIMEOUT", format!("{DIAL_TIMEOUT:?}"));
     }

@@ -51,12 +51,11 @@ fn a_service_leaves_the_list_when_it_ends() {
 }
 
 #[test]
-fn a_killed_process_is_late_and_then_leaves_the_list() {
+fn a_paused_process_is_late_and_then_leaves_the_list() {
     let server = Server::start();
-    let mut web = register(&server, &["--ttl", "1s", "--grace", "3s"], "exec sleep 1000");
+    let web = register(&server, &["--ttl", "1s", "--grace", "3s"], "exec sleep 1000");
     lists(&server, &[State::Healthy]);
-    web.signal(Signal::KILL);
-    web.wait();
+    web.signal(Signal::STOP);
     lists(&server, &[State::Late]);
     let (code, _, said) = server.run(&["service", "get", "web", "--healthy"]);
     assert_eq!(

@@ -1,6 +1,9 @@
 //! Tests that all processes of a user's command have ended before another client can get its lock.
 
-use std::{io, process::Stdio};
+use std::{
+    io::{self, Write},
+    process::Stdio,
+};
 
 use super::{LOCK, job, printed_id, signal_group, status};
 use crate::harness::{
@@ -104,8 +107,10 @@ fn a_command_is_killed_although_standard_error_is_blocked() {
 
 #[test]
 fn a_supervisor_does_not_start_a_command_after_its_deadline() {
-    let mut command = tenure(&["supervise", "--deadline=1", "--", "echo", "started"]);
-    let (input, _open) = io::pipe().expect("a pipe");
+    let mut command = tenure(&["supervise", "--", "echo", "started"]);
+    let (input, mut orders) = io::pipe().expect("a pipe");
+    // The deadline is 1 ms after the boot, and there is no token.
+    orders.write_all([1_u64, 0, 0, 0].map(u64::to_ne_bytes).as_flattened()).expect("a pipe has room");
     assert_eq!(run(command.stdin(input)), (Some(75), String::new(), String::new()));
 }
 

@@ -12,7 +12,7 @@ use tenure_state::applied::{EndCause, EndedLease};
 use tenure_state::ids::LeaseId;
 use tenure_state::timeline::EventKind;
 
-use crate::edge::tenure::to_proto::Describer;
+use crate::edge::tenure::to_proto::{Describer, EXITED};
 
 const SAMPLE_LEN_MAX: usize = 128;
 
@@ -124,15 +124,19 @@ fn text(text: &str) -> Option<Value<'_>> {
 }
 
 fn machine<'a>(lease: &'a EndedLease, describer: &Describer) -> Option<Value<'a>> {
+    if let EndCause::Exited { machine } = &lease.cause {
+        return Some(Value::Text(machine));
+    }
     match lease.terms.details().holder.rsplit_once('@') {
         Some((_, host)) if !host.is_empty() => Some(Value::Text(host)),
         _ => describer.renewed_from(&lease.terms).map(Value::Address),
     }
 }
 
-pub(super) fn reason(lease: &EndedLease) -> &str {
+fn reason(lease: &EndedLease) -> &str {
     match &lease.cause {
         EndCause::Revoked { reason } | EndCause::Released { reason } => reason,
+        EndCause::Exited { .. } => EXITED,
         _ => "",
     }
 }

@@ -7,9 +7,9 @@ use tenure_state::ids::HistoryId;
 use tenure_state::timeline::{EventKind, Gap, TimelineEvent};
 
 use super::position::Position;
-use super::shared_facts::{reason, shared_facts};
+use super::shared_facts::shared_facts;
 use crate::clock::unix_ms;
-use crate::edge::tenure::to_proto::Describer;
+use crate::edge::tenure::to_proto::{Describer, reason};
 
 /// How many leases an entry shows.
 const EXAMPLES_MAX: usize = 3;
@@ -70,7 +70,7 @@ fn single(event: &Event) -> pb::TimelineEntry {
         (Some(_), None) if event.kind.is_of_lease() => pb::TimelineEntry::default(),
         (Some(details), _) => from_details(details),
         (None, Some(lease)) => pb::TimelineEntry {
-            reason: reason(lease).to_owned(),
+            reason: reason(&lease.cause),
             user: lease.revoked_by.as_deref().unwrap_or_default().to_owned(),
             ..pb::TimelineEntry::default()
         },

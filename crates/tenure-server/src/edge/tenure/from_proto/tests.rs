@@ -43,6 +43,7 @@ fn a_grant_keeps_all_fields() {
         holder_only: false,
         secret: String::new(),
         cache_prefix: Bytes::new(),
+        release_hash: vec![7; 32].into(),
     };
     let details = LeaseDetails {
         holder: "billing@node-5".to_owned(),
@@ -50,6 +51,7 @@ fn a_grant_keeps_all_fields() {
         resource: "locks/orders".into(),
         grace: Nanos::from_millis(1),
         lifetime: Nanos::from_secs(9_000_000_000),
+        release_hash: Some(tenure_state::ids::ReleaseHash([7; 16])),
         forget: true,
         reserved: true,
         ..LeaseDetails::default()

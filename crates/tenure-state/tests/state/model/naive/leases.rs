@@ -75,7 +75,7 @@ impl Model {
         let NewLease { terms, claim, only_if_free, keys } = lease;
         let LeaseTerms { id, ttl, .. } = *terms;
         match self.leases.get(&id) {
-            Some(row) if with_broken(&row.terms, None) == *terms => {
+            Some(row) if as_granted(&row.terms) == as_granted(terms) => {
                 return Ok(Granted { id, ttl, existed: true });
             }
             Some(_) => return Err(Refusal::LeaseDiffers),
@@ -247,7 +247,9 @@ impl Model {
             for id in self.tree(*root) {
                 let cause = match why {
                     why if id == *root => why.clone(),
-                    EndCause::Revoked { .. } | EndCause::Released { .. } => EndCause::ParentRevoked,
+                    EndCause::Revoked { .. } | EndCause::Released { .. } | EndCause::Exited { .. } => {
+                        EndCause::ParentRevoked
+                    }
                     _ => EndCause::ParentExpired,
                 };
                 let lease = self.describe(id, cause);
@@ -327,7 +329,10 @@ fn with_broken(terms: &LeaseTerms, broken: Option<Broken>) -> LeaseTerms {
 /// What a lease counts towards the quota, without its keys.
 pub fn lease_cost(terms: &LeaseTerms) -> u64 {
     let details = terms.details();
-    let text = details.holder.len() + details.user.len() + details.resource.len();
+    let text = details.holder.len()
+        + details.user.len()
+        + details.resource.len()
+        + details.release_hash.map_or(0, |_| 16);
     let broken = details
         .broken
         .as_ref()
@@ -342,4 +347,9 @@ pub(super) fn new_lease_cost(lease: &NewLease) -> u64 {
     let claim = if resource.is_empty() { 0 } else { 128 + resource.len() + 18 + lease.claim.len() };
     let keys: usize = lease.keys.iter().map(|(key, value)| 128 + key.len() + value.len()).sum();
     lease_cost(&lease.terms) + (claim + keys) as u64
+}
+
+/// What a repeated grant must have in common with the first.
+fn as_granted(terms: &LeaseTerms) -> LeaseTerms {
+    terms.clone().with(LeaseDetails { broken: None, release_hash: None, ..terms.details().clone() })
 }

@@ -29,6 +29,7 @@ impl Model {
             Some(_) => Err(Refusal::PermissionDenied),
             None => match write {
                 Write::Compact { .. }
+                | Write::Exit(_)
                 | Write::Member(MemberChange::Publish { .. })
                 | Write::Alarm { action: AlarmAction::Activate, .. }
                 | Write::Alarm { alarm: Alarm::DiskFull | Alarm::Quota, .. } => Ok(()),
@@ -65,6 +66,7 @@ impl Model {
             Write::Renew(renewal) => renewal.ids.iter().all(|id| may_write_keys(&self.resolve(*id))),
             Write::Revoke { id } => may_end(id),
             Write::RevokeAll { ids, .. } | Write::Release { ids, .. } => ids.iter().all(may_end),
+            Write::Exit(_) => true,
             Write::Break(claim) => may_write(&claim_of(claim.lease, &claim.resource)),
             Write::AllowCaches { prefix, .. } => {
                 covers(permissions, Access::writes, &KeyRange::prefix(prefix.clone()))

@@ -17,6 +17,7 @@ import io.tenure.internal.keys.TxnBuilder;
 import io.tenure.internal.keys.Watches;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.GrantSpec;
+import io.tenure.internal.leases.WitnessRequest;
 import io.tenure.internal.leases.HeldLease;
 import io.tenure.internal.leases.LeaseCalls;
 import io.tenure.internal.leases.LeaseFeed;
@@ -54,16 +55,18 @@ final class Client implements Tenure, StopsWork {
     private final Loop loop;
     private final long closeTimeout;
     private final Sessions sessions;
+    private final boolean releasesOnExit;
     /** A watch of the program can lag behind, and would then stop the progress of those for locks. */
     private final Watches watches;
     private final CacheCalls caches;
     private final WebStores webStores;
 
-    Client(Core core, GrantSpec session, long closeTimeout) {
+    Client(Core core, GrantSpec session, long closeTimeout, boolean releasesOnExit) {
+        this.releasesOnExit = releasesOnExit;
         this.core = core;
         this.closeTimeout = closeTimeout;
         loop = core.loop;
-        sessions = new Sessions(core, session);
+        sessions = new Sessions(core, withWitness(session));
         watches = new Watches(core.cluster);
         caches = new CacheCalls(core, watches);
         webStores = new WebStores(core);
@@ -89,7 +92,7 @@ final class Client implements Tenure, StopsWork {
     public CompletableFuture<Lease> grantWhenFreeAsync(LeaseSpec spec, Duration timeout) {
         Arguments.require(!grantSpec(spec).request.getResource().isEmpty(), "the lease has no resource to wait for; use grant");
         long nanos = Arguments.nanos("timeout", timeout);
-        GrantSpec grantSpec = grantSpec(nanos == 0 ? spec : spec.queued());
+        GrantSpec grantSpec = withWitness(grantSpec(nanos == 0 ? spec : spec.queued()));
         return submitGrant(cancelled -> LeaseHandle.grantWhenFree(sessions, grantSpec, nanos, cancelled));
     }
 
@@ -103,7 +106,7 @@ final class Client implements Tenure, StopsWork {
     @Override
     public CompletableFuture<List<Lease>> grantAllAsync(List<LeaseSpec> specs) {
         checkBatch(Arguments.present("list", specs).size());
-        List<GrantSpec> grantSpecs = specs.stream().map(Client::heldGrantSpec).collect(Collectors.toList());
+        List<GrantSpec> grantSpecs = specs.stream().map(this::heldGrantSpec).collect(Collectors.toList());
         Thread caller = Thread.currentThread();
         return loop.submit(
                 cancelled -> core.grants.grant(grantSpecs)
@@ -132,10 +135,14 @@ final class Client implements Tenure, StopsWork {
         return Arguments.present("description of the lease", spec).grantSpec;
     }
 
-    private static GrantSpec heldGrantSpec(LeaseSpec spec) {
+    private GrantSpec heldGrantSpec(LeaseSpec spec) {
         NewLease request = grantSpec(spec).request;
         Arguments.require(request.getResource().isEmpty() || request.getOnlyIfFree(), "to wait for a resource, use grantWhenFree");
-        return grantSpec(spec);
+        return withWitness(grantSpec(spec));
+    }
+
+    private GrantSpec withWitness(GrantSpec held) {
+        return releasesOnExit ? held.witnessed(WitnessRequest.forLocks()) : held;
     }
 
     private static void checkBatch(int size) {

@@ -29,6 +29,7 @@ public final class TenureBuilder {
     private long closeTimeout = 10 * SECOND;
     private long sessionTtlMillis = 10_000;
     private boolean reservesSessions;
+    private boolean releasesOnExit;
     private @Nullable String holder;
     private String user = "";
     private String password = "";
@@ -73,6 +74,18 @@ public final class TenureBuilder {
     /** Makes the sessions of locks {@linkplain LeaseSpec#reserved reserved}. */
     public TenureBuilder reserveSessions(boolean reserve) {
         reservesSessions = reserve;
+        return this;
+    }
+
+    /**
+     * Declares that the work under this client's locks and leaderships ends with the process, or is fenced. If the process exits or is
+     * killed, the agent on its machine ends their leases at once, so others need not wait for the TTL. That needs Java 16 or later.
+     *
+     * <p>Do not use it if work can outlive the process, such as a child process, or a write that a database may still commit. It does not
+     * apply to leases without locks, to detached ones, or to locks that {@link Tenure#close} has left to expire.
+     */
+    public TenureBuilder releaseOnExit(boolean release) {
+        releasesOnExit = release;
         return this;
     }
 
@@ -134,7 +147,7 @@ public final class TenureBuilder {
         String name = holder == null ? Program.nameAtHost() : holder;
         Cluster cluster = new Cluster(new Loop(), members, new Login(user, password), requestTimeout);
         GrantSpec session = GrantSpec.of(NewLease.newBuilder().setTtlMs(sessionTtlMillis).setReserved(reservesSessions));
-        return new Client(new Core(cluster, name), session, closeTimeout);
+        return new Client(new Core(cluster, name), session, closeTimeout, releasesOnExit);
     }
 
     /** Protobuf needs {@code sun.misc.Unsafe}, and its own error does not say how to get it. */

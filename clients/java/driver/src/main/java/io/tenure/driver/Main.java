@@ -50,6 +50,6 @@ public final class Main {
         if (flags.containsKey("--close-timeout-ms")) {
             builder.closeTimeout(Duration.ofMillis(Long.parseLong(flags.get("--close-timeout-ms"))));
         }
-        return builder.build();
+        return builder.releaseOnExit(flags.containsKey("--release-on-exit")).build();
     }
 }

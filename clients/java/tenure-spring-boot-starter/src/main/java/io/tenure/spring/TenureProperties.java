@@ -30,6 +30,7 @@ import org.springframework.boot.ssl.SslManagerBundle;
  * @param closeTimeout How long a shutdown waits for annotated methods and leader loops. The locks of those that continue expire.
  * @param sessionTtl How long others wait for locks after a crash of this application. It does not apply to web sessions.
  * @param reserveSessions Whether only this user and the role root may renew and revoke the session of the locks.
+ * @param releaseOnExit Whether the work under locks ends with the process, so that the agent may release them at once after a crash.
  * @param ssl Certificates for TLS.
  * @param lock Defaults of annotated methods.
  * @param integration Settings for Spring Integration.
@@ -46,6 +47,7 @@ public record TenureProperties(
         @DefaultValue("10s") Duration closeTimeout,
         @DefaultValue("10s") Duration sessionTtl,
         boolean reserveSessions,
+        boolean releaseOnExit,
         @DefaultValue Ssl ssl,
         @DefaultValue Lock lock,
         @DefaultValue Integration integration,
@@ -65,6 +67,7 @@ public record TenureProperties(
                 .closeTimeout(closeTimeout)
                 .sessionTtl(sessionTtl)
                 .reserveSessions(reserveSessions)
+                .releaseOnExit(releaseOnExit)
                 .holder(holder.isEmpty() ? Objects.requireNonNullElseGet(application, Program::name) + "@" + Program.host() : holder);
         Arguments.require(user.isEmpty() == password.isEmpty(), "set both tenure.user and tenure.password");
         if (!user.isEmpty()) {

@@ -4,6 +4,7 @@ import com.google.protobuf.ByteString;
 import io.tenure.UnavailableException;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.LeaseCalls;
+import io.tenure.internal.leases.WitnessRequest;
 import io.tenure.internal.net.CallTimeouts;
 import io.tenure.internal.net.PendingAttempts;
 import io.tenure.internal.net.Rpc;
@@ -60,7 +61,8 @@ final class StrictLease {
 
     /** The lease counts once the copy has been loaded again. */
     static CompletableFuture<StrictLease> grant(Core core, Follower follower, ByteString prefix, Duration ttl) {
-        NewLease request = core.grants.withDefaults(NewLease.getDefaultInstance())
+        WitnessRequest witness = WitnessRequest.forCache();
+        NewLease request = witness.addTo(core.grants.withDefaults(NewLease.getDefaultInstance()))
                 .setTtlMs(ttl.toMillis()).setCachePrefix(prefix).setHolderOnly(true).setSecret(LeaseCalls.newSecret()).build();
         return core.calls.grant(Collections.singletonList(request), new PendingAttempts()).thenApply(answer -> {
             Result result = answer.response.getResults(0);
@@ -68,6 +70,7 @@ final class StrictLease {
                     + " does not allow strict caches; call allowCaches or run `tenure cache allow` with exactly this prefix");
             StrictLease lease = new StrictLease(core, follower, request, answer.response.getHeader().getClusterId());
             lease.offer(LeaseCalls.granted(request, result), answer.sent);
+            Futures.always(lease.ended, witness.send(core.loop, request.getId(), result.getLease().getHasReleaseToken())::close);
             Futures.always(lease.ended, follower.observe(lease::settle)::close);
             return lease;
         });

@@ -46,7 +46,7 @@ final class EtcdLeases {
     /** The TTL is rounded up to seconds. */
     static CompletableFuture<GrantResponse> grant(Connection connection, GrantRequest request, long timeout) {
         NewLease lease = request.getLeases(0);
-        NewLease options = lease.toBuilder().clearId().clearTtlMs().clearHolder().clearForget().build();
+        NewLease options = lease.toBuilder().clearId().clearTtlMs().clearHolder().clearForget().clearReleaseHash().build();
         if (request.getLeasesCount() > 1 || options.getSerializedSize() > 0) {
             return Futures.failed(unsupported());
         }

@@ -85,7 +85,8 @@ public final class Grants {
         }
         parentOf(draft.request);
         NewLease.Builder request = withDefaults(draft.request);
-        return draft.with(request.getHolderOnly() && request.getSecret().isEmpty() ? request.setSecret(secret) : request);
+        GrantSpec complete = draft.with(request.getHolderOnly() && request.getSecret().isEmpty() ? request.setSecret(secret) : request);
+        return draft.witness == null ? complete : complete.witnessed(draft.witness.forNewLease());
     }
 
     /** Chooses an ID, and sets the holder if it is missing. */
@@ -149,6 +150,8 @@ public final class Grants {
         HeldLease lease =
                 new HeldLease(loop, grantSpec, parentOf(grantSpec.request), clusterId, Clock.fromMillis(granted.getTtlMs()), token);
         held.put(lease.id, lease);
+        lease.hasReleaseToken = granted.getHasReleaseToken();
+        tellWitness(lease, token != 0);
         loop.count(Metric.LEASES_HELD, 1);
         lease.hold.ended.thenAccept(loss -> forget(lease, loss));
         if (granted.getState() == State.STATE_UNSPECIFIED) {
@@ -164,8 +167,16 @@ public final class Grants {
         return lease;
     }
 
+    public void tellWitness(HeldLease lease, boolean hasLock) {
+        WitnessRequest request = lease.grantSpec.witness;
+        if (request != null && (hasLock || !request.waitsForLock) && lease.witnessed == null && !lease.hold.ended.isDone()) {
+            lease.witnessed = request.send(loop, lease.id, lease.hasReleaseToken);
+        }
+    }
+
     private void forget(HeldLease lease, Loss loss) {
         held.remove(lease.id, lease);
+        lease.cancelWitnessRequest();
         loop.count(Metric.LEASES_HELD, -1);
         if (loss.kind() != Loss.Kind.RELEASED && loss.kind() != Loss.Kind.PARENT_LOST && loss.kind() != Loss.Kind.CLIENT_CLOSED) {
             loop.count(Metric.LEASES_LOST, 1);
@@ -186,6 +197,7 @@ public final class Grants {
                 throw LeaseCalls.renewalRefused();
             }
             Lease.Builder renewed = Lease.newBuilder().setState(State.ACTIVE).setTtlMs(ttl / MILLISECOND).setRemainingMs(ttl / MILLISECOND);
+            renewed.setHasReleaseToken(lost.hasReleaseToken);
             for (Lease exception : answer.response.getExceptionsList()) {
                 if (exception.getState() == State.STATE_UNSPECIFIED) {
                     throw lost.hold.errorOf(Loss.Kind.LEASE_ENDED);
@@ -214,6 +226,7 @@ public final class Grants {
     private CompletableFuture<?> close() {
         for (HeldLease lease : held.values()) {
             lease.hold.lose(Loss.Kind.CLIENT_CLOSED);
+            lease.cancelWitnessRequest();
             if (!lease.hold.expiresAtClose() && (lease.parent == null || lease.parent.hold.expiresAtClose())) {
                 release(lease, "");
             } else if (lease.hold.expiresAtClose() && lease.token != 0) {

@@ -3,6 +3,7 @@ package io.tenure.internal.leases;
 import static io.tenure.internal.runtime.Clock.MILLISECOND;
 import static java.util.Objects.requireNonNull;
 
+import io.tenure.Subscription;
 import io.tenure.internal.runtime.Clock;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
@@ -41,6 +42,10 @@ public final class HeldLease {
     /** When the current renewal was first tried, or 0. */
     long renewingSince;
 
+    /** Is set once the witness was asked. Closing it cancels the request. */
+    @Nullable Subscription witnessed;
+    boolean hasReleaseToken;
+
     private long slowest;
     private long margin;
 
@@ -58,6 +63,12 @@ public final class HeldLease {
     /** Any thread may call this. */
     public long ttl() {
         return ttl;
+    }
+
+    void cancelWitnessRequest() {
+        if (witnessed != null) {
+            witnessed.close();
+        }
     }
 
     /** Says whether it is a child without a TTL. */

@@ -72,6 +72,7 @@ final class Session {
     }
 
     void add(Acquisition acquisition) {
+        core.grants.tellWitness(lease, true);
         if (acquisitions.isEmpty()) {
             closer = core.loop.onClose(this::releaseFinished);
         }

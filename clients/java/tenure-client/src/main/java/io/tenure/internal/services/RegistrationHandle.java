@@ -12,6 +12,7 @@ import io.tenure.UnavailableException;
 import io.tenure.UnsupportedException;
 import io.tenure.internal.leases.Core;
 import io.tenure.internal.leases.GrantSpec;
+import io.tenure.internal.leases.WitnessRequest;
 import io.tenure.internal.recipes.Rounds;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Clock;
@@ -69,7 +70,11 @@ final class RegistrationHandle implements Registration {
         reported = service.reportWithin > 0 ? Health.critical("no report yet") : Health.passing("");
         int size = Value.encode(service, reported, true).size();
         Arguments.require(size <= VALUE_BYTES_MAX, "the tags and metadata need " + size + " bytes; the limit is " + VALUE_BYTES_MAX);
-        lease = new InstanceLease(core, GrantSpec.of(service.lease.toBuilder().setHolder(service.name + "/" + id)), this::failed);
+        GrantSpec grantSpec = GrantSpec.of(service.lease.toBuilder().setHolder(service.name + "/" + id));
+        if (service.port != 0) {
+            grantSpec = grantSpec.witnessed(WitnessRequest.forServer(Addresses.endpoint(service.address, service.port)));
+        }
+        lease = new InstanceLease(core, grantSpec, this::failed);
         registrar = new Registrar(core, service, id, lease);
         rounds = new Rounds(core, this::round, this::failed, time -> {});
         for (CheckSpec check : service.checks) {
