@@ -1,6 +1,7 @@
 """The agent as a witness: it ends the leases of a process that has exited. Their TTLs are too long to matter."""
 
 import os
+import select
 import signal
 import socket
 import subprocess
@@ -59,20 +60,31 @@ def wait_for_exits(servers, leases):
 
 def test_only_declared_locks_pass_on_after_a_crash(servers, start, agent, language, name):
     declared, careful = start(language, *OPTION, wrapper=agent.wrapper), start(language, wrapper=agent.wrapper)
-    servers.tenure("cache", "allow", f"{name}-cached/")
     kept, ended = [hold(careful, name)], [hold(declared, name)]
     kept += declared.call("grant", count=1, ttl_ms=HOUR_MS)["ids"]
-    careful.call("cache", prefix=f"{name}-cached/", strict=True)
     careful.call("register", service=name, id="one")
     ended += servers.queue(f"/services/{name}")
-    ended += [int(cache["id"]) for cache in servers.post("/tenure/v1/leases/list", caches=True)["leases"]]
-    agent.wait_until_watching(3)
+    agent.wait_until_watching(2)
 
     declared.crash()
     careful.crash()
     wait_for_exits(servers, ended)
     agent.wait_until_watching(0)
     assert len(servers.live(kept)) == 2
+
+
+def test_a_strict_cache_ends_with_its_process(servers, start, agent, language, name):
+    def ends_by_exit():
+        """On a busy machine, its short TTL can run out first."""
+        reader = start(language, wrapper=agent.wrapper)
+        reader.call("cache", prefix=f"{name}/", strict=True)
+        reader.crash()
+        wait_for("its lease to end", lambda: not servers.post("/tenure/v1/leases/list", caches=True).get("leases"))
+        [last] = servers.post("/tenure/v1/leases/list", ended=True, limit=1)["leases"]
+        return "cache_prefix" in last and last["end"].get("exited_on") == "here"
+
+    servers.tenure("cache", "allow", f"{name}/")
+    wait_for("the agent to end a cache", ends_by_exit)
 
 
 def test_a_restarted_agent_learns_the_leases_again_and_ignores_a_pause(servers, start, agent, languages, name):
@@ -132,14 +144,15 @@ def test_no_token_goes_to_another_user_in_a_public_directory(start, languages, n
             pass_fds=[listener.fileno()],
             check=True,
         )
-        listener.settimeout(60)
         for language in languages:
             holder = start(language, *OPTION, wrapper=["env", f"TENURE_AGENT_SOCKET={path}"])
             hold(holder, name)
             holder.crash()
-        for _ in languages:
-            with listener.accept()[0] as connection:
-                assert connection.recv(1024) == b""
+            received = []
+            while select.select([listener], [], [], 0)[0]:
+                with listener.accept()[0] as connection:
+                    received.append(connection.recv(1024))
+            assert set(received) == {b""}, language
 
 
 def test_no_holders_overlap_while_they_and_their_witness_fail(
