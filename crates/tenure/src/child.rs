@@ -329,7 +329,10 @@ impl Child {
             Report::Started { id } => self.relay.started(id),
             Report::Exited { status } => self.status = Some(ExitStatus::from_raw(status)),
             Report::Overdue => self.is_overdue = true,
-            Report::Ended => self.has_ended = true,
+            Report::Ended => {
+                self.has_ended = true;
+                self.tick_at = Instant::now();
+            }
             Report::Leftovers => {
                 print::note("the command has ended; waiting for processes that it has started");
                 self.terminate();
@@ -342,10 +345,9 @@ impl Child {
     fn tick(&mut self) {
         let mut pause = TICK_MAX;
         if let Some(control) = &self.control {
-            let order = Order {
-                deadline: self.time_left.as_ref().map(Deadline::after),
-                token: *self.tokens.borrow(),
-            };
+            // After the end, this process releases the lease by itself. The supervisor waits to learn that.
+            let token = self.tokens.borrow().filter(|_| !self.has_ended);
+            let order = Order { deadline: self.time_left.as_ref().map(Deadline::after), token };
             // If this fails, the supervisor keeps an earlier order.
             let _ = control.try_write(&order.to_bytes());
             if let Some(deadline) = order.deadline {

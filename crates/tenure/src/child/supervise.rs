@@ -63,8 +63,9 @@ pub fn supervise(args: &Supervise, global: &Global) -> Result<()> {
     let mut supervisor = Supervisor { control, exits, deadline: None, token: None, status: None };
     let status = supervisor.start(args).map(|command| supervisor.run(command, args));
     Report::Ended.write(&supervisor.control);
-    if let Some(token) = supervisor.token
-        && parent.is_some_and(|parent| parent.has_exited(&supervisor.control))
+    if let Some(parent) = parent
+        && let Some(token) = supervisor.abandoned_token()
+        && parent.has_exited(&supervisor.control)
     {
         witness::report_exit(global, token);
     }
@@ -136,20 +137,33 @@ impl Supervisor {
         self.status.expect("the command is one of the children that have ended")
     }
 
-    /// Reads all new orders, and returns whether `tenure` still lets the command run.
+    /// Whether `tenure` still lets the command run.
     fn may_run(&mut self) -> bool {
-        let mut message = [0; 32];
-        let error = loop {
-            match self.control.read_exact(&mut message) {
-                Ok(()) => Order { deadline: self.deadline, token: self.token } = Order::from_bytes(&message),
-                Err(error) => break error,
-            }
-        };
+        let is_open = self.read_orders();
         if self.deadline.is_some_and(|deadline| deadline.remaining().is_zero()) {
             Report::Overdue.write(&self.control);
             return false;
         }
-        error.kind() == io::ErrorKind::WouldBlock
+        is_open
+    }
+
+    /// Returns whether more can come.
+    fn read_orders(&mut self) -> bool {
+        let mut message = [0; 32];
+        loop {
+            match self.control.read_exact(&mut message) {
+                Ok(()) => Order { deadline: self.deadline, token: self.token } = Order::from_bytes(&message),
+                Err(error) => return error.kind() == io::ErrorKind::WouldBlock,
+            }
+        }
+    }
+
+    /// Waits until `tenure` takes the token back, or closes the socket. If their process group is killed, the command can end first.
+    fn abandoned_token(&mut self) -> Option<ReleaseToken> {
+        while self.read_orders() && self.token.is_some() {
+            let _ = poll(&mut [PollFd::new(&self.control, PollFlags::IN)], None);
+        }
+        self.token
     }
 
     /// Collects the children that have ended, and returns whether others are left.

@@ -2,8 +2,10 @@
 
 use std::net::TcpListener;
 
-use super::{job, printed_id};
-use crate::harness::{Agent, Endpoints, Process, Server, is_alive, require_programs, skip, wait_for};
+use super::{job, printed_id, signal_group, wait_for_end};
+use crate::harness::{
+    Agent, Endpoints, Process, Server, Signal, is_alive, require_programs, send_signal, skip, wait_for,
+};
 
 fn first_key(server: &Server, prefix: &str) -> Option<String> {
     let table = server.admin().done(&["get", prefix, "--prefix", "--keys-only"]);
@@ -38,6 +40,19 @@ fn a_supervisor_ends_the_lease_after_all_processes() {
         assert!(!is_alive(worker), "{words}");
         assert!(explanation.contains("because its process exited on "), "{explanation}");
     }
+}
+
+#[test]
+fn a_supervisor_ends_the_lease_if_the_command_dies_before_tenure() {
+    let server = Server::start();
+    let holder = Process::start(job(&server, &[], "lock run a --ttl 1h", "echo $$; exec sleep 600"));
+    let command = printed_id(&holder);
+    // A signal for their process group can have this order too.
+    holder.signal(Signal::STOP);
+    send_signal(command, Signal::KILL);
+    wait_for_end(command);
+    signal_group(&holder, Signal::KILL);
+    wait_for("the lock is free", || first_key(&server, "a/").is_none());
 }
 
 #[test]
