@@ -69,9 +69,8 @@ def test_an_instance_of_the_program_becomes_late_and_leaves(client, server):
         "--grace=10m",
     ]
     with services.follow(client) as everything:
-        with subprocess.Popen(
-            [*command, "--id=b", "--", "cat"], stdin=subprocess.PIPE, stderr=subprocess.DEVNULL
-        ) as process:
+        # Without a command, it has no supervisor that would end its lease.
+        with subprocess.Popen([*command, "--id=b"], stderr=subprocess.DEVNULL) as process:
             until(everything.healthy)
             process.kill()
         until(lambda: states(everything) == [(State.LATE, "")])
