@@ -38,6 +38,30 @@ def test_a_call_after_an_exit_stack_fails(client):
     assert not client.leader("a")
 
 
+def test_a_frame_with_the_id_of_an_ended_one_does_not_reenter(client, server, monkeypatch):
+    monkeypatch.setattr("tenure._call_sites.id", lambda _: 0, raising=False)
+    manager = client.locked("a", ttl=600)(contextlib.contextmanager(lambda: (yield)))
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(client.lock("a", ttl=600))
+        with fails():
+            stack.enter_context(manager())
+
+    async def scenario(aio):
+        async def enter(manager):
+            await manager.__aenter__()
+
+        lock = await aio.lock("a", ttl=600)
+        await enter(lock)
+        with fails():
+            await enter(aio.locked("a")(contextlib.asynccontextmanager(nothing))())
+        await lock.__aexit__(None, None, None)
+
+    async def nothing():
+        yield
+
+    run(server, scenario)
+
+
 def test_two_generators_that_one_instruction_reads_fail(client):
     steps = client.locked("a", ttl=600)(lambda: (yield))
     with fails(), contextlib.closing(steps()) as first:

@@ -28,7 +28,7 @@ class Block:
     start: CallSite
     # Nested blocks share the mutex, each until it has ended.
     holds_mutex: bool = True
-    # False for an exit stack, whose frame ends before the block does.
+    # False for an exit stack or a wrapper. Its frame ends before the block does, and a later frame can get the same ID.
     is_statement: bool = True
     guard: Guard = field(default_factory=Guard)
 

@@ -34,7 +34,7 @@ class Guard:
 
 
 class Statement(Guard):
-    """One run of a `with` statement. An exit stack has none, and gets a stand-in that never calls anything."""
+    """One run of a `with` statement. A direct call of `__enter__` gets a stand-in that never calls anything."""
 
     def __init__(self, handle: object = None) -> None:
         self.handle_id = id(handle)
@@ -95,6 +95,17 @@ def caller() -> FrameType | None:
 def is_for_with() -> bool:
     """Whether the result of this call goes straight to a `with` statement, so that the program cannot keep it."""
     return any(map(_continues_with, list(_callers())))
+
+
+def is_statement() -> bool:
+    """Whether a `with` statement has called this `__enter__` or `__aenter__`, and not an exit stack or a wrapper."""
+    if not (frame := caller()):
+        return False
+    code, at = frame.f_code.co_code, frame.f_lasti
+    if code[at] != opcode.opmap["SEND"]:
+        return code[at - 2] == opcode.opmap["LOAD_SPECIAL"]
+    # The argument 1 marks the `await` of an `async with`.
+    return code[2 * code[:at:2].rfind(opcode.opmap["GET_AWAITABLE"]) + 1] == 1
 
 
 def _continues_with(frame: FrameType) -> bool:

@@ -17,7 +17,7 @@ from ._caches.mirror import Mirror
 from ._call_sites import CallSite
 from ._core import Core
 from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, LockOptions, SessionBase, leads_again
-from ._interrupts import Exit, Guard, Statement, is_for_with
+from ._interrupts import Exit, Guard, Statement, is_for_with, is_statement
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._leases import grace
 from ._leases import table as lease_table
@@ -133,12 +133,13 @@ class Lock(LockBase, _Waits):
     def __enter__(self) -> Self:
         runner, blocks, statement, start = self._runner, self._blocks, Statement.entering(self), CallSite.current()
         blocks.check_thread_can_wait(start.owner)
+        has_statement = is_statement()
 
         def guard(block: Block) -> None:
             block.guard = statement
             statement.at_end(lambda: runner.detach(blocks.end, block))
             self._unentered.dismiss()
-            block.is_statement = statement.exit() is not None
+            block.is_statement = has_statement
             _nesting.note_block(self._core, block)
 
         runner.open(blocks.enter(start), blocks.end, guard)

@@ -21,7 +21,7 @@ from ._caches.mirror import Mirror
 from ._call_sites import CallSite
 from ._core import Core
 from ._handles import CacheBase, ClientBase, Held, IteratorBase, LockBase, LockOptions, SessionBase, leads_again
-from ._interrupts import Statement, caller
+from ._interrupts import Statement, is_statement
 from ._kv import Compare, KeyValue, Operation, TxnResult
 from ._leases import grace
 from ._leases import table as lease_table
@@ -169,8 +169,7 @@ class Lock(LockBase, _Waits):
         blocks, start = self._blocks, CallSite.current()
         block = blocks.adopt(start) or await self._runner.wait(blocks.acquire(start), blocks.end)
         blocks.push(block)
-        frame = caller()
-        block.is_statement = frame is not None and frame.f_globals is not vars(contextlib)
+        block.is_statement = is_statement()
         _nesting.note_block(self._core, block)
         # A timeout that expires at the loss tells its own cancellation from those of others.
         scope = await asyncio.timeout(None).__aenter__()
