@@ -71,6 +71,7 @@ def table(pytestconfig: pytest.Config) -> Table:
     return table
 
 
+@pytest.mark.through_agent
 def test_library(table: Table, servers: Servers, start: Start, agent: Agent, language: str, name: str) -> None:  # noqa: F811
     waiter = start(language, *OPTION, wrapper=agent.wrapper)
     waiter.open(TTL_MS)
@@ -128,6 +129,7 @@ def test_peers(table: Table, own_processes: Processes) -> None:
         table.add(f"next holder: {peer.title}", releases, kills)
 
 
+@pytest.mark.through_agent
 @pytest.mark.parametrize("place", ["DNS", "Envoy"])
 def test_instance(
     table: Table,
