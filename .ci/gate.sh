@@ -26,7 +26,7 @@ fetch_tidy() { need cc gcc libc6-dev; }
 
 stage_fmt() { cargo fmt --all --check; }
 
-# Checks the code that is not Rust. The stages `compat`, `go`, `python`, `java` and `scenarios` check their own code.
+# Checks the code that is not Rust. The stages `compat`, `go`, `python`, `node`, `java` and `scenarios` check their own code.
 stage_lint() {
 	local python
 	git ls-files -z '*.sh' '.ci/*' deploy/debian/{postinst,prerm,postrm} | xargs -0 shellcheck --severity warning
@@ -125,6 +125,14 @@ stage_go() { with_program clients/go/test.sh; }
 stage_python() { with_program clients/python/test.sh; }
 fetch_python() { scripts/install.sh pip clients/python/requirements.txt; }
 
+stage_node() { with_program clients/node/test.sh; }
+
+fetch_node() {
+	need_node
+	need openssl openssl
+	clients/node/test.sh install
+}
+
 stage_java() {
 	with_program clients/java/test.sh
 	with_program clients/java/docs-test/run.py
@@ -140,11 +148,12 @@ fetch_java() {
 	for project in spring micronaut kiwi grpc-java; do mvn -q -B -f "compat/$project" dependency:resolve; done
 }
 
-# Tests the libraries for Rust, Go, Python and Java with the same faults, and on the same lock.
+# Tests the libraries for Rust, Go, Python, Java and Node.js with the same faults, and on the same lock.
 stage_scenarios() { with_program clients/scenarios/run.sh; }
 
 # Only a build downloads Maven's plugins. Otherwise, this stage and `java` would write them to the cache at the same time.
 fetch_scenarios() {
+	need_node
 	scripts/install.sh debian nginx
 	rm -rf "$tools/java-driver"
 	clients/java/build-program.sh driver "$tools/java-driver" >/dev/null

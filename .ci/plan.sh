@@ -25,7 +25,7 @@ run_gate() {
 	passed build || return 0
 	local -x CI_PREPARED=1
 	# These stages run their tests with scripts/isolated.sh, and mostly wait.
-	local isolated=(scenarios go python agent etcd3gw tutorial)
+	local isolated=(scenarios go python agent etcd3gw tutorial node)
 	# These share the machine's ports and Maven's cache. The console is last, because it only computes, and so fills the end.
 	local shared=(java compat console)
 	if scripts/isolated.sh; then

@@ -20,12 +20,9 @@ set -euo pipefail
 [ -z "${TENURE_BIN:-}" ] || TENURE_BIN="$(realpath "$TENURE_BIN")"
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-has_node() { command -v npm >/dev/null && node -e 'process.exit(parseInt(process.versions.node) >= 26 ? 0 : 1)'; }
-
 packages() {
-	has_node || PATH="$(scripts/install.sh conda nodejs=26):$PATH"
-	cmp -s console/package-lock.json console/node_modules/.installed && return
-	(cd console && npm ci --ignore-scripts --no-audit --no-fund && cp package-lock.json node_modules/.installed)
+	source scripts/node.sh
+	install_node_packages console
 }
 
 # The headless shell is Chromium without its own windows. The tests need half the CPU time with it.

@@ -15,6 +15,7 @@ import pytest
 from applications import Application
 from cluster import members
 from drivers import Driver
+from ports import free_address
 from processes import Processes
 from proxy import Proxy
 from servers import Servers
@@ -22,6 +23,8 @@ from servers import Servers
 pytest.register_assert_rewrite("recipes")
 
 SEED = pytest.StashKey[int]()
+# These libraries use the agent's API, and so have no sessions. They run only the tests with the mark `through_agent`.
+THROUGH_AGENT = {"node"}
 
 
 class Start(Protocol):
@@ -65,7 +68,7 @@ def pytest_report_header(config: pytest.Config) -> str:
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "language" in metafunc.fixturenames:
-        metafunc.parametrize("language", list(_commands(metafunc.config)))
+        metafunc.parametrize("language", _languages(metafunc.definition))
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
@@ -88,10 +91,15 @@ def _commands(config: pytest.Config, kind: str = "driver") -> dict[str, str]:
     return dict(option.split("=", 1) for option in config.getoption(kind))
 
 
+def _languages(test: pytest.Item) -> list[str]:
+    applies = test.get_closest_marker("through_agent")
+    return [language for language in _commands(test.config) if applies or language not in THROUGH_AGENT]
+
+
 @pytest.fixture
-def languages(pytestconfig: pytest.Config) -> list[str]:
+def languages(request: pytest.FixtureRequest) -> list[str]:
     """For slow scenarios, which run the languages side by side."""
-    return list(_commands(pytestconfig))
+    return _languages(request.node) or pytest.skip("it applies to none of the languages")
 
 
 @pytest.fixture
@@ -137,13 +145,16 @@ def servers(processes: Processes, program: Path) -> Servers:
 
 
 @pytest.fixture
-def start(pytestconfig: pytest.Config, servers: Servers) -> Iterator[Start]:
+def start(pytestconfig: pytest.Config, servers: Servers, own_processes: Processes) -> Iterator[Start]:
     """Starts a driver, by default with the addresses of all members. It must exit cleanly after the test."""
     drivers: list[Driver] = []
 
     def start(language: str, *flags: str, endpoints: Sequence[str] = (), wrapper: Sequence[str] = ()) -> Driver:
         command = [*wrapper, *shlex.split(_commands(pytestconfig)[language])]
-        command += ["--endpoints", ",".join(endpoints or servers.addresses), *flags]
+        addresses = ",".join(endpoints or servers.addresses)
+        command += ["--endpoints", addresses, *flags]
+        if language in THROUGH_AGENT:
+            command += ["--agent", _start_agent(own_processes, addresses)]
         drivers.append(Driver(f"{language}-{len(drivers)}", command))
         return drivers[-1]
 
@@ -153,6 +164,16 @@ def start(pytestconfig: pytest.Config, servers: Servers) -> Iterator[Start]:
             stack.callback(driver.kill)
         for driver in drivers:
             driver.finish()
+
+
+def _start_agent(processes: Processes, endpoints: str) -> str:
+    """Each driver has its own, so that the faults of its endpoints affect no other driver."""
+    address = free_address()
+    node = address.replace(":", "-")
+    flags = f"--state-dir={node}", f"--node={node}", f"--listen={address}", "--dns=off"
+    agent = processes.start("agent", "tenure", "agent", f"--endpoints={endpoints}", *flags)
+    agent.wait_for("the agent to listen", lambda: "is listening" in agent.stderr.read_text())
+    return f"http://{address}"
 
 
 @pytest.fixture

@@ -45,9 +45,12 @@ class Driver:
         self.send(op, **fields)
         return self.error()
 
-    def open(self, ttl_ms: int = 120_000, **fields: object) -> int:
-        """Opens the session. By default, it outlasts any stall of the machine."""
-        return int(self.call("session", ttl_ms=ttl_ms, holder=self.name, **fields)["id"])
+    def open(self, ttl_ms: int = 120_000, **fields: object) -> Any:
+        """Opens the session, and returns its ID. By default, it outlasts any stall of the machine.
+
+        In a library without sessions, each lock has a new lease. The result is then the name of their holder.
+        """
+        return self.call("session", ttl_ms=ttl_ms, holder=self.name, **fields).get("id", self.name)
 
     def send(self, op: str, **fields: object) -> None:
         assert self._child.stdin

@@ -33,7 +33,7 @@ application() {
 	programs+=("--application=$1=${words[*]@Q}")
 }
 
-for language in ${TENURE_LANGUAGES:-rust go python java}; do
+for language in ${TENURE_LANGUAGES:-rust go python java node}; do
 	case "$language" in
 	rust)
 		# `cargo test --workspace --no-run` builds the same file, and then this compiles nothing.
@@ -66,7 +66,11 @@ for language in ${TENURE_LANGUAGES:-rust go python java}; do
 			application spring java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp "$classpath" io.tenure.webapp.Main
 		fi
 		;;
-	*) echo "error: TENURE_LANGUAGES may contain rust, go, python and java, but not $language" >&2 && exit 2 ;;
+	node)
+		source "$root/scripts/node.sh"
+		command=(node "$root/clients/node/test/driver.ts")
+		;;
+	*) echo "error: TENURE_LANGUAGES may contain rust, go, python, java and node, but not $language" >&2 && exit 2 ;;
 	esac
 	programs+=("--driver=$language=${command[*]@Q}")
 done

@@ -5,7 +5,7 @@ import json
 import random
 import signal
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -103,8 +103,19 @@ class Servers(Cluster):
     def queue(self, name: str) -> list[int]:
         return [int(claim["lease"]) for claim in self.claims(name)]
 
-    def wait_for_queue(self, name: str, leases: list[int]) -> None:
-        wait_for(f"the queue {leases} for {name}", lambda: self.queue(name) == leases)
+    def wait_for_queue(self, name: str, leases: Sequence[int | str]) -> None:
+        """A name stands for any lease of that holder."""
+
+        def matches(lease: int, expected: int | str) -> bool:
+            if isinstance(expected, int):
+                return lease == expected
+            return [row["holder"] for row in self.live([lease])] == [expected]
+
+        def has_queue() -> bool:
+            queue = self.queue(name)
+            return len(queue) == len(leases) and all(map(matches, queue, leases, strict=True))
+
+        wait_for(f"the queue {leases} for {name}", has_queue)
 
     def wait_for_length(self, name: str, length: int) -> None:
         """For callers that share a session, whose claims can have other leases."""

@@ -7,6 +7,7 @@ import pytest
 from waiting import wait_for
 
 
+@pytest.mark.through_agent
 def test_waiters_get_the_lock_in_the_order_of_their_arrival(servers, start, languages, name):
     drivers = [start(language) for language in languages * 2]
     leases = [driver.open() for driver in drivers]
@@ -47,6 +48,7 @@ def test_waiters_that_share_a_session_keep_their_places(servers, start, language
     assert len(turns) == 4 and all(turn.get("holder") for turn in turns), turns
 
 
+@pytest.mark.through_agent
 def test_readers_share_a_lock_and_do_not_overtake_a_writer(servers, start, languages, name):
     readers, writers, late = ([start(language) for language in languages] for _ in range(3))
     leases = [driver.open() for driver in readers + writers + late]
@@ -88,6 +90,7 @@ def test_a_stray_claim_of_another_kind_is_not_taken_up(servers, start, language,
     assert driver.ok()["token"] > token
 
 
+@pytest.mark.through_agent
 def test_a_semaphore_has_as_many_holders_as_permits(servers, start, languages, name):
     holders, waiters = ([start(language) for language in languages] for _ in range(2))
     permits = 2 * len(holders)
@@ -139,6 +142,7 @@ def test_a_resized_semaphore_accepts_its_first_number_after_a_compaction(servers
         program.call("lock", name=name, permits=1)
 
 
+@pytest.mark.through_agent
 def test_an_ephemeral_semaphore_leaves_no_key(servers, start, languages, name):
     drivers = [start(language) for language in languages]
     semaphore = {"name": name, "permits": len(drivers), "ephemeral": True}
@@ -154,6 +158,7 @@ def test_an_ephemeral_semaphore_leaves_no_key(servers, start, languages, name):
     assert servers.get(name) == (None, 0)
 
 
+@pytest.mark.through_agent
 def test_concurrent_readers_exclude_a_writer_until_the_last_one_leaves(start, language, name):
     readers, writer = start(language), start(language)
     readers.open()
@@ -166,6 +171,7 @@ def test_concurrent_readers_exclude_a_writer_until_the_last_one_leaves(start, la
     writer.ok()
 
 
+@pytest.mark.through_agent
 def test_a_timeout_leaves_no_claim(servers, start, language, name):
     holder, waiter = start(language), start(language)
     lease = holder.open()
@@ -193,6 +199,7 @@ def test_a_reentered_lock_is_held_until_the_last_unlock(servers, start, language
     assert not driver.events("lock_lost")
 
 
+@pytest.mark.through_agent
 def test_a_lock_does_not_wait_for_one_with_a_longer_name(start, language, name):
     inner, outer = start(language), start(language)
     inner.open()
@@ -201,12 +208,13 @@ def test_a_lock_does_not_wait_for_one_with_a_longer_name(start, language, name):
     outer.call("lock", name=name)
 
 
+@pytest.mark.through_agent
 def test_data_below_the_name_of_a_lock_is_no_claim(servers, start, language, name):
     holder, waiter = start(language), start(language)
-    lease = holder.open()
+    holder.open()
     waiter.open()
     servers.put(f"{name}/17", "paid")
-    servers.put(f"{name}/18", "reserved", lease)
+    servers.put(f"{name}/18", "reserved", servers.hold(f"{name}-other"))
     holder.call("lock", name=name, timeout_ms=0)
     servers.put(f"{name}/19", "paid")
     assert waiter.fails("lock", name=name, timeout_ms=0) == "timeout"
@@ -217,26 +225,30 @@ def test_data_below_the_name_of_a_lock_is_no_claim(servers, start, language, nam
     waiter.ok()
 
 
+@pytest.mark.through_agent
 def test_a_claim_that_is_overwritten_without_its_lease_is_lost(servers, start, language, name):
     holder = start(language)
-    lease = holder.open()
+    holder.open()
     holder.call("lock", name=name)
+    [lease] = servers.queue(name)
     servers.put(f"{name}/{lease:x}", "data")
     holder.expect("lock_lost", name=name)
 
 
+@pytest.mark.through_agent
 def test_a_waiter_whose_claim_is_deleted_queues_again(servers, start, language, name):
     holder, waiter = servers.hold(name), start(language)
     lease = waiter.open()
     waiter.send("lock", name=name)
     servers.wait_for_queue(name, [holder, lease])
-    servers.delete(f"{name}/{lease:x}")
+    servers.delete(f"{name}/{servers.queue(name)[1]:x}")
     servers.wait_for_length(name, 2)
     assert waiter.is_waiting()
     servers.revoke(holder)
     waiter.ok()
 
 
+@pytest.mark.through_agent
 def test_a_broken_lock_is_lost_but_its_session_is_not(servers, start, language, name):
     holder, waiter = start(language), start(language)
     leases = [holder.open(), waiter.open()]
@@ -277,6 +289,7 @@ def test_closing_a_session_releases_its_locks(servers, start, language, name):
     assert not servers.queue(name)
 
 
+@pytest.mark.through_agent
 def test_all_observers_see_each_leader_of_an_election(servers, start, languages, name):
     observers = [start(language) for language in languages]
     candidates = [start(language) for language in [*languages, languages[0]]]

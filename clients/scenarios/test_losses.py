@@ -53,6 +53,7 @@ def test_a_waiter_whose_session_is_revoked_never_gets_the_lock(servers, start, l
         assert waiter.error() == "lost", waiter
 
 
+@pytest.mark.through_agent
 def test_a_holder_that_is_cut_off_gives_up_before_the_next_one_starts(contest, new_proxy):
     proxy = new_proxy()
     pairs = contest(TTL_MS, proxy.addresses)
@@ -70,6 +71,7 @@ def test_a_holder_that_is_cut_off_gives_up_before_the_next_one_starts(contest, n
 
 # After a break, the deadline has not passed, so only the guard stops the write.
 @pytest.mark.parametrize("how", ["expires", "is broken"])
+@pytest.mark.through_agent
 def test_a_holder_cannot_write_if_it_is_paused_and_its_lock(servers, contest, how):
     pairs = contest(TTL_MS if how == "expires" else 120_000)
     with ExitStack() as pauses:
@@ -88,6 +90,7 @@ def test_a_holder_cannot_write_if_it_is_paused_and_its_lock(servers, contest, ho
 
 
 @pytest.mark.parametrize(("role", "how"), [("follower", "hangs"), ("leader", "hangs"), ("leader", "dies")])
+@pytest.mark.through_agent
 def test_a_failing_member_costs_no_lock_and_stalls_no_waiter(servers, start, languages, name, role, how):
     member, ttl_ms = servers.pick(role), 2 * TTL_MS
     endpoints = sorted(servers.addresses, key=lambda address: address != member.address)

@@ -134,6 +134,7 @@ def test_a_session_recovers_in_its_grace_period_without_its_locks(servers, start
         assert driver.call("lock", name=lock)["token"] > token, driver
 
 
+@pytest.mark.through_agent
 def test_a_lock_call_with_a_timeout_reports_an_outage(start, new_proxy, languages, name):
     proxy = new_proxy()
     drivers = [start(language, endpoints=proxy.addresses) for language in languages]

@@ -2,10 +2,13 @@
 has.
 """
 
+import pytest
+
 TTL_MS = 3000
 DELAY_MS = 200
 
 
+@pytest.mark.through_agent
 def test_a_deadline_counts_from_the_request_and_not_from_its_response(start, new_proxy, languages, name):
     proxy = new_proxy()
     proxy.response_delay = DELAY_MS / 1000
@@ -35,11 +38,13 @@ def test_a_guarded_write_is_refused_after_the_deadline_although_the_claim_exists
     assert servers.get(name)[0] is None
 
 
+@pytest.mark.through_agent
 def test_a_holder_does_not_write_under_a_later_claim_with_its_key(servers, start, language, name):
     holder = start(language)
-    lease = holder.open()
-    claim = f"{name}/{lease:x}"
+    holder.open()
     holder.call("lock", name=name)
+    [lease] = servers.queue(name)
+    claim = f"{name}/{lease:x}"
     with holder.paused():
         servers.delete(claim)
         servers.put(claim, "", lease)

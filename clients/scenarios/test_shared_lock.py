@@ -2,6 +2,8 @@
 
 from functools import partial
 
+import pytest
+
 from history import increments, unexplained, violations
 from waiting import wait_for
 
@@ -9,6 +11,7 @@ from waiting import wait_for
 TTL_MS = 2000
 
 
+@pytest.mark.through_agent
 def test_no_holders_overlap_and_no_increment_is_lost(pytestconfig, servers, start, new_proxy, languages, name, rng):
     proxies = {}
     for language in languages * 2:

@@ -1,9 +1,12 @@
 """Closing a client, and stopping the work of a leader loop."""
 
+import pytest
+
 from recipes import HOUR_MS
 from waiting import wait_for
 
 
+@pytest.mark.through_agent
 def test_closing_waits_for_a_leader_and_then_hands_over(servers, start, language, name):
     leader, successor = start(language, "--close-timeout-ms", "50000"), start(language)
     leader.call("lead", name=name, ttl_ms=HOUR_MS, linger_ms=500)
@@ -18,6 +21,7 @@ def test_closing_waits_for_a_leader_and_then_hands_over(servers, start, language
     servers.wait_for_queue(name, [])
 
 
+@pytest.mark.through_agent
 def test_the_lock_of_work_that_outlasts_the_close_expires(servers, start, languages, name):
     leaders = [start(language, "--close-timeout-ms", "200") for language in languages]
     leases = []
@@ -32,6 +36,7 @@ def test_the_lock_of_work_that_outlasts_the_close_expires(servers, start, langua
     assert [lease["state"] for lease in ended] == ["EXPIRED"] * len(leaders)
 
 
+@pytest.mark.through_agent
 def test_a_leader_that_is_cut_off_is_told_before_the_next_one_starts(start, new_proxy, languages, name):
     proxy = new_proxy()
     pairs = [(start(language, endpoints=proxy.addresses), start(language)) for language in languages]
@@ -60,12 +65,14 @@ def test_closing_sends_pending_touches(servers, start, language):
     assert left[lease] > left[witness]
 
 
+@pytest.mark.through_agent
 def test_closing_does_not_hand_over_a_lock_that_another_thread_holds(servers, start, languages, name):
     """A client in Rust has no call to close it. Its locks last as long as their owners keep them."""
     holders = [start(each, "--close-timeout-ms", "200") for each in languages if each != "rust"]
     for holder in holders:
-        lease = holder.open()
+        holder.open()
         holder.call("enqueue", name=f"{name}-{holder}")
         holder.expect("locked")
+        [lease] = servers.queue(f"{name}-{holder}")
         holder.call("shutdown")
         assert servers.queue(f"{name}-{holder}") == [lease], holder

@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from conftest import THROUGH_AGENT
 from history import violations
 from recipes import HOUR_MS
 from waiting import wait_for
@@ -46,9 +47,10 @@ def agent(own_processes, servers):
     return Agent(own_processes, servers)
 
 
-def hold(driver, name):
-    lease = driver.open(HOUR_MS)
+def hold(servers, driver, name):
+    driver.open(HOUR_MS)
     driver.call("lock", name=f"{name}-{driver}")
+    [lease] = servers.queue(f"{name}-{driver}")
     return lease
 
 
@@ -58,10 +60,12 @@ def wait_for_exits(servers, leases):
     assert [lease["end"].get("exited_on") for lease in ended] == ["here"] * len(leases)
 
 
+@pytest.mark.through_agent
 def test_only_declared_locks_pass_on_after_a_crash(servers, start, agent, language, name):
     declared, careful = start(language, *OPTION, wrapper=agent.wrapper), start(language, wrapper=agent.wrapper)
-    kept, ended = [hold(careful, name)], [hold(declared, name)]
-    kept += declared.call("grant", count=1, ttl_ms=HOUR_MS)["ids"]
+    kept, ended = [hold(servers, careful, name)], [hold(servers, declared, name)]
+    if language not in THROUGH_AGENT:
+        kept += declared.call("grant", count=1, ttl_ms=HOUR_MS)["ids"]
     careful.call("register", service=name, id="one")
     ended += servers.queue(f"/services/{name}")
     agent.wait_until_watching(2)
@@ -70,7 +74,7 @@ def test_only_declared_locks_pass_on_after_a_crash(servers, start, agent, langua
     careful.crash()
     wait_for_exits(servers, ended)
     agent.wait_until_watching(0)
-    assert len(servers.live(kept)) == 2
+    assert len(servers.live(kept)) == len(kept)
 
 
 def test_a_strict_cache_ends_with_its_process(servers, start, agent, language, name):
@@ -87,9 +91,10 @@ def test_a_strict_cache_ends_with_its_process(servers, start, agent, language, n
     wait_for("the agent to end a cache", ends_by_exit)
 
 
+@pytest.mark.through_agent
 def test_a_restarted_agent_learns_the_leases_again_and_ignores_a_pause(servers, start, agent, languages, name):
     holders = [start(language, *OPTION, wrapper=agent.wrapper) for language in languages]
-    leases = [hold(holder, name) for holder in holders]
+    leases = [hold(servers, holder, name) for holder in holders]
     agent.wait_until_watching(len(holders))
     agent.process.kill()
     agent.start()
@@ -102,6 +107,7 @@ def test_a_restarted_agent_learns_the_leases_again_and_ignores_a_pause(servers, 
     wait_for_exits(servers, leases)
 
 
+@pytest.mark.through_agent
 def test_a_lock_that_close_leaves_to_expire_stays_although_the_agent_hangs(servers, start, agent, languages, name):
     leaders = [start(each, *OPTION, "--close-timeout-ms", "200", wrapper=agent.wrapper) for each in languages]
     leases = []
@@ -119,19 +125,20 @@ def test_a_lock_that_close_leaves_to_expire_stays_although_the_agent_hangs(serve
     assert len(servers.live(leases)) == len(leaders)
 
 
+@pytest.mark.through_agent
 def test_a_holder_in_another_pid_namespace_shares_only_the_socket(servers, start, agent, languages, name):
     namespace = ["unshare", "--pid", "--mount-proc", "--kill-child"]
     if subprocess.run([*namespace, "true"], check=False).returncode:
         pytest.skip("the user cannot create a PID namespace")
     holders = [start(language, *OPTION, wrapper=[*namespace, *agent.wrapper]) for language in languages]
-    leases = [hold(holder, name) for holder in holders]
+    leases = [hold(servers, holder, name) for holder in holders]
     agent.wait_until_watching(len(holders))
     for holder in holders:
         holder.crash()
     wait_for_exits(servers, leases)
 
 
-def test_no_token_goes_to_another_user_in_a_public_directory(start, languages, name, tmp_path_factory):
+def test_no_token_goes_to_another_user_in_a_public_directory(servers, start, languages, name, tmp_path_factory):
     if os.geteuid():
         pytest.skip("only root can listen as another user")
     path = tmp_path_factory.mktemp("public") / "witness.sock"
@@ -146,7 +153,7 @@ def test_no_token_goes_to_another_user_in_a_public_directory(start, languages, n
         )
         for language in languages:
             holder = start(language, *OPTION, wrapper=["env", f"TENURE_AGENT_SOCKET={path}"])
-            hold(holder, name)
+            hold(servers, holder, name)
             holder.crash()
             received = []
             while select.select([listener], [], [], 0)[0]:
@@ -155,6 +162,7 @@ def test_no_token_goes_to_another_user_in_a_public_directory(start, languages, n
             assert set(received) == {b""}, language
 
 
+@pytest.mark.through_agent
 def test_no_holders_overlap_while_they_and_their_witness_fail(
     pytestconfig, servers, start, agent, languages, name, rng
 ):
@@ -192,6 +200,7 @@ def test_no_holders_overlap_while_they_and_their_witness_fail(
         workers[language] = start_worker(language)
         agent.process.child.send_signal(signal.SIGCONT)
 
+    wait_for("a write", lambda: servers.get(f"{name}-counter")[0])
     for worker in workers.values():
         worker.expect_next("held")
         crash(worker)

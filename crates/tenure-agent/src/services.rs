@@ -65,6 +65,8 @@ mod probe;
 mod reach;
 mod reconcile;
 mod registration;
+#[doc(hidden)]
+pub mod remote;
 mod removal;
 mod rounds;
 mod status;
@@ -217,7 +219,8 @@ impl Service {
         }
     }
 
-    fn id(&self) -> String {
+    #[doc(hidden)]
+    pub fn id(&self) -> String {
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         match (&self.id, self.port) {
             (Some(id), _) => id.clone(),

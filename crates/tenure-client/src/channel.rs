@@ -37,6 +37,7 @@ mod write_id;
 use std::{
     fmt,
     future::Future,
+    num::NonZeroI64,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
@@ -104,6 +105,8 @@ pub struct Client {
     account: Option<Account>,
     /// See [`Client::with_lease_secret`].
     pub(crate) lease_secret: Option<Arc<str>>,
+    /// See [`Client::with_lease_id`].
+    pub(crate) lease_id: Option<NonZeroI64>,
     /// See [`Client::release_on_exit`].
     pub(crate) releases_on_exit: bool,
     /// See [`Client::with_supervisor`].
@@ -312,6 +315,7 @@ impl Client {
             shared: Arc::new(shared),
             account: None,
             lease_secret: None,
+            lease_id: None,
             releases_on_exit: false,
             supervisor: None,
             is_for_releases: false,

@@ -24,6 +24,7 @@ mod orphans;
 
 use std::{
     collections::HashSet,
+    num::NonZeroI64,
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
@@ -125,6 +126,14 @@ impl Client {
         client
     }
 
+    /// The same client for a single grant, which uses this ID instead of a random one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_lease_id(mut self, id: LeaseId) -> Client {
+        self.lease_id = NonZeroI64::new(id.0);
+        self
+    }
+
     /// Empty if there is none.
     pub(crate) fn secret(&self) -> String {
         self.lease_secret.as_deref().unwrap_or_default().to_owned()
@@ -153,7 +162,7 @@ impl Client {
         let mut children = Vec::new();
         for (at, lease) in leases.iter_mut().enumerate().filter(|(_, lease)| lease.id == 0) {
             // Without leading zeros, which the keys of claims would leave out.
-            lease.id = rand::random_range(1 << 60..=i64::MAX);
+            lease.id = self.lease_id.map_or_else(|| rand::random_range(1 << 60..=i64::MAX), NonZeroI64::get);
             if lease.ttl_ms == 0 && lease.parent != 0 {
                 children.push((at, LeaseId(lease.id), LeaseId(lease.parent)));
             }

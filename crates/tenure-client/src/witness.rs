@@ -105,14 +105,7 @@ impl Client {
         lease.release_hash = Sha256::digest(text_of(token)).to_vec().into();
         let grant = self.grant_any(lease).await?;
         let token = grant.lease.has_release_token.then_some(ReleaseToken { lease: grant.id, token });
-        let mut connection = None;
-        if let Some(supervisor) = supervisor {
-            supervisor.send_replace(token);
-        } else if let Some(token) = token {
-            let address = if let Proof::ClosedPort(address) = proof { address } else { String::new() };
-            connection =
-                Connection::open(sockets, format!("{} {} {address}\n", token.lease, token.text())).await;
-        } else if sockets.iter().any(|socket| socket.exists()) {
+        if token.is_none() && (supervisor.is_some() || sockets.iter().any(|socket| socket.exists())) {
             static LOGGED: Once = Once::new();
             LOGGED.call_once(|| {
                 log!(
@@ -120,6 +113,14 @@ impl Client {
                     "the cluster is too old for release tokens, so leases outlast a crash by their TTL"
                 )
             });
+        }
+        let mut connection = None;
+        if let Some(supervisor) = supervisor {
+            supervisor.send_replace(token);
+        } else if let Some(token) = token {
+            let address = if let Proof::ClosedPort(address) = proof { address } else { String::new() };
+            connection =
+                Connection::open(sockets, format!("{} {} {address}\n", token.lease, token.text())).await;
         }
         Ok((grant, Witnessed(connection)))
     }

@@ -10,6 +10,7 @@ pub(super) mod cluster;
 pub(super) mod config;
 pub(super) mod consul_sessions;
 pub(super) mod events;
+pub(super) mod holds;
 pub(super) mod jobs;
 pub(super) mod keys;
 pub(super) mod leases;

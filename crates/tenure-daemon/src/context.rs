@@ -25,6 +25,7 @@ use super::{
         catalog::Catalog, changes::Changes, leader_poll::LeaderPoll, problems::Problems, removals::Removals,
         sessions::Sessions, sets::Sets,
     },
+    holds::logins::Logins,
     local::{Local, host_name},
     nodes::Nodes,
     problem::{Problem, Result},
@@ -65,6 +66,7 @@ pub(super) struct Context {
     pub(super) client: Client,
     /// A client with a short timeout, so that a member that hangs does not delay the status of the others.
     pub(super) status_client: Client,
+    pub(super) logins: Logins,
     pub(super) member_connections: Arc<Connections>,
     pub(super) client_sampler: Sampler,
     pub(super) lock_starts: Starts,
@@ -132,6 +134,7 @@ impl Context {
         Ok(Context {
             tokens,
             certificate,
+            logins: Logins::new(&client),
             hosts: settings.hosts.iter().cloned().chain([host_name()]).collect(),
             nodes: Arc::new(Nodes::new(&services, &local, &catalog, &settings)),
             catalog,

@@ -1,4 +1,4 @@
-//! The server of `tenure agent`: services, configuration and web sessions over HTTP, DNS and xDS, for programs in any language.
+//! The server of `tenure agent`: locks, services, configuration and web sessions over HTTP, DNS and xDS, for programs in any language.
 //!
 //! The agent is an ordinary client of the cluster, and uses the same keys as `tenure-agent`. It checks health where the service
 //! runs, renews its lease, and answers reads from copies that watches keep up to date.
@@ -21,6 +21,7 @@ mod context;
 mod copies;
 mod dns;
 mod fields;
+mod holds;
 mod http;
 mod listen;
 mod local;

@@ -4,7 +4,7 @@ info:
   version: "1"
   license: {name: Apache-2.0}
   description: |
-    Services, configuration and web sessions for programs in any language. Routes under `/v1/` follow Consul's API, and return errors
+    Locks, services, configuration and web sessions for programs in any language. Routes under `/v1/` follow Consul's API, and return errors
     as plain text. Routes under `/api/v1/` return the same JSON that the `tenure` commands print, and errors as `{"error": "..."}`.
 
     If the agent requires tokens, `x-needs` says which ones a route accepts in addition to the admin token:
@@ -15,6 +15,7 @@ info:
     | SessionToken | only the token of a web session |
     | ServiceLists | read or app. Callers on the agent's machine need none. |
     | Find | read or app |
+    | OwnLogin | app. If the cluster uses authentication, `Authorization` must have the caller's own login for it. |
     | Keys | kv. Read and app show only configuration sets. |
     | App, Read, Sessions, Kv | the token with the same name |
     | Admin | only the admin token |
@@ -25,7 +26,7 @@ info:
     sends it again after each change. Changes to services and to the items of a set are sent immediately. For other lists, the agent
     polls the cluster up to five times a second.
 
-    `Authorization: Bearer` can also carry the agent's token, except on the routes for web sessions. The agent ignores tokens in URLs,
+    `Authorization: Bearer` can also carry the agent's token, except on the routes for web sessions and holds. The agent ignores tokens in URLs,
     never logs tokens, and sets no cookies. It refuses requests whose `Origin` is not its own. Only `session/check` ignores
     `Origin` and `Host`, because proxies forward them.
 
@@ -732,6 +733,59 @@ paths:
   /api/v1/sessions/{id}:
     delete: *endWebSessionById
 
+  /api/v1/holds:
+    post:
+      summary: Take a lock or a leadership, or register an instance
+      description: >-
+        The request waits until the caller has the hold. A caller that closes its connection leaves the queue. The agent renews the
+        lease only until it responds. Needs Tenure.
+      x-needs: OwnLogin
+      security: &ownLogin [{token: [], password: []}, {token: [], login: []}, {token: []}, {password: []}, {login: []}, {}]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {oneOf: [{$ref: "#/components/schemas/LockRequest"}, {$ref: "#/components/schemas/InstanceRequest"}]}
+      responses:
+        "201": {description: The caller has the hold, content: {application/json: {schema: {$ref: "#/components/schemas/Hold"}}}}
+        "409": {$ref: "#/components/responses/Error"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/holds/{hold}:
+    parameters: [{name: hold, in: path, required: true, schema: {type: string}, description: The field `hold` of the response that gave it.}]
+    get:
+      summary: Check that a hold still has its key. If it is lost, the request fails with 410. This renews nothing.
+      x-needs: OwnLogin
+      security: *ownLogin
+      parameters:
+        - {name: wait, in: query, schema: {$ref: "#/components/schemas/Duration"}, description: How long to wait for a loss first.}
+      responses: &hold
+        "200": {description: The hold, content: {application/json: {schema: {$ref: "#/components/schemas/Hold"}}}}
+        default: {$ref: "#/components/responses/Error"}
+    put:
+      summary: Renew a hold. The response has only `valid_ms`. If the hold is lost, the request fails with 410.
+      x-needs: OwnLogin
+      security: *ownLogin
+      requestBody:
+        description: An instance can report its health.
+        content:
+          application/json:
+            schema: {type: object, properties: {status: {$ref: "#/components/schemas/Status"}, output: {type: string}}}
+      responses: *hold
+    delete:
+      summary: Release a hold. If it was lost before, the request fails with 410. It is safe to repeat.
+      x-needs: OwnLogin
+      security: *ownLogin
+      responses: *hold
+  /api/v1/leader:
+    get:
+      summary: The `value`, `token` and `lease` of the leader of an election, or `null`. An event stream reports each change at once.
+      x-needs: OwnLogin
+      security: *ownLogin
+      parameters: [{name: name, in: query, required: true, schema: {type: string, minLength: 1}}]
+      responses:
+        "200": {description: The leader, content: {application/json: {schema: {type: object, nullable: true}}, text/event-stream: {}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /api/v1/services:
     get:
       summary: All services with their instance counts by state, as in `tenure service ls`
@@ -774,6 +828,7 @@ paths:
           in: query
           schema: {type: boolean}
           description: Add when the instance became late, its maintenance began, or else its health changed, if known. It needs a quorum.
+        - {name: all, in: query, schema: {type: boolean}, description: "Ignore `limit`, so that a stream has all instances. Not with `since`."}
         - *limit
         - *page
       responses: *list
@@ -1071,6 +1126,8 @@ components:
     token: {type: apiKey, in: header, name: Tenure-Token}
     consulToken: {type: apiKey, in: header, name: X-Consul-Token}
     session: {type: http, scheme: bearer, description: The token of a web session.}
+    password: {type: http, scheme: basic, description: A user of the cluster.}
+    login: {type: http, scheme: bearer, description: "A token of the cluster, such as a JWT."}
     cookie: {type: apiKey, in: cookie, name: session, description: The token of a web session.}
   responses:
     Object:
@@ -1102,6 +1159,8 @@ components:
                 description: >-
                   For programs: `compacted` if the history of the requested revision is deleted, `no_leader` if the cluster has no
                   leader, `encoding` if the body is no text, and `several_documents` if a YAML body needs the parameter `document`.
+                  For holds, `held` if the wait has ended. With 410, it is `expired`, `revoked`, `broken`, `released`, `deregistered`,
+                  `replaced` or `unknown`.
               field: {type: string, description: The field of the body that is invalid.}
               line: {type: integer, description: The line of the body that is invalid.}
     ConsulList:
@@ -1117,6 +1176,48 @@ components:
   schemas:
     Duration: {type: string, pattern: "^([0-9]+(ms|s|m|h|d))+$", example: 30s}
     Status: {type: string, enum: [passing, warning, critical]}
+    LockRequest:
+      type: object
+      description: At most one of `value`, `shared` and `permits` can be set. The maximum size is 64 KiB.
+      required: [lock]
+      properties:
+        lock: {type: string, minLength: 1, maxLength: 2048, example: locks/orders}
+        ttl: {type: string, default: 10s, description: "At least 100ms. Each duration can also be a number in the field with `_ms`."}
+        wait: {type: string, example: 0s, description: "After this time, the request fails with 409. By default, it has no limit."}
+        holder: {type: string, maxLength: 256, description: A name for people. The default is the agent's node.}
+        value: {type: string, description: What observers of an election see.}
+        shared: {type: boolean}
+        permits: {type: integer, minimum: 1, description: Makes the lock a semaphore.}
+        ephemeral: {type: boolean, description: The semaphore leaves no key when it is idle.}
+        release_on_exit: {type: boolean, description: The response then has `witness`.}
+    InstanceRequest:
+      type: object
+      description: "`id` and `address` have defaults only on loopback and Unix sockets. The maximum size is 64 KiB."
+      required: [service]
+      properties:
+        service: {type: string, minLength: 1, maxLength: 120, example: web}
+        id: {type: string, maxLength: 120, description: "The default is `HOST-PORT`, with the name of the agent's machine."}
+        address: {type: string, description: The default is that of the agent's own instances.}
+        port: {type: integer, minimum: 0, maximum: 65535}
+        tags: {type: array, items: {type: string}}
+        meta: {type: object, additionalProperties: {type: string}}
+        status: {$ref: "#/components/schemas/Status"}
+        output: {type: string, description: "A text for `status`, whose default is `passing`."}
+        ttl: {type: string, default: 10s}
+        grace: {type: string, default: 30s, description: How long the instance is listed as late after its TTL.}
+        wait: {type: string, example: 0s, description: "How long to wait while another process is listed. By default, there is no limit."}
+        stand_in: {type: boolean, description: Be listed only while no newer healthy process is. Set it after the reason `replaced`.}
+    Hold:
+      type: object
+      properties:
+        hold: {type: string, description: "The ID for later requests. It is a secret. Only in the response that gives the hold."}
+        valid_ms: {type: integer, description: "The hold is safe for this long, counted from when the caller sent this request."}
+        token: {type: integer, description: The fencing token of a lock.}
+        id: {type: string, description: The ID of an instance.}
+        key: {type: string}
+        lease: {type: string}
+        ttl_ms: {type: integer}
+        witness: {type: string, nullable: true, description: The line for the socket of a witness.}
     Session:
       type: object
       properties:

@@ -17,6 +17,10 @@ pub(super) struct Problem {
     /// The cluster's reason, if the cluster has refused the request.
     pub(super) reason: Option<Reason>,
     pub(super) place: Option<Box<Place>>,
+    /// The field `reason` of the response, for errors of the agent on which programs act.
+    pub(super) code: Option<&'static str>,
+    /// The cluster's message, if it has refused a login or denied a permission.
+    pub(super) denial: Option<Box<str>>,
 }
 
 /// What is wrong with the body of a request, so that programs need not read the message.
@@ -32,7 +36,7 @@ pub(super) type Result<T, E = Problem> = std::result::Result<T, E>;
 
 impl Problem {
     pub(super) fn new(status: StatusCode, message: impl ToString) -> Problem {
-        Problem { status, message: message.to_string(), reason: None, place: None }
+        Problem { status, message: message.to_string(), reason: None, place: None, code: None, denial: None }
     }
 
     pub(super) fn invalid(message: impl ToString) -> Problem {
@@ -41,6 +45,10 @@ impl Problem {
 
     pub(super) fn at(self, place: impl Into<Option<Place>>) -> Problem {
         Problem { place: place.into().map(Box::new), ..self }
+    }
+
+    pub(super) fn with_code(self, code: &'static str) -> Problem {
+        Problem { code: Some(code), ..self }
     }
 
     pub(super) fn forbidden(message: impl ToString) -> Problem {
@@ -78,7 +86,24 @@ impl Problem {
             }
             _ => return None,
         };
-        Some(Problem::forbidden(format!("the cluster refuses the agent's user: {error}; {hint}")))
+        let problem = Problem::forbidden(format!("the cluster refuses the agent's user: {error}; {hint}"));
+        Some(Problem { denial: Some(error.into()), reason, ..problem })
+    }
+
+    /// The same problem for a request with the caller's own login, instead of the agent's.
+    pub(super) fn of_caller(self) -> Problem {
+        match (&self.denial, self.reason) {
+            (None, _) => self,
+            (Some(error), Some(Reason::PermissionDenied)) => {
+                Problem::forbidden(format!("the cluster refuses the caller's user: {error}"))
+            }
+            (Some(error), _) => Problem::new(
+                StatusCode::UNAUTHORIZED,
+                format!(
+                    "the cluster needs a valid login of the caller, in the header Authorization: {error}"
+                ),
+            ),
+        }
     }
 
     pub(super) fn is_unavailable(&self) -> bool {

@@ -151,6 +151,12 @@ routes! {
     GET    "/api/v1/namespaces/{namespace}/session/check/"             SessionToken  api::sessions::check;
     GET    "/api/v1/namespaces/{namespace}/session/check/{*ignored}"   SessionToken  api::sessions::check;
 
+    POST   "/api/v1/holds"                                OwnLogin      api::holds::take;
+    GET    "/api/v1/holds/{hold}"                         OwnLogin      api::holds::read;
+    PUT    "/api/v1/holds/{hold}"                         OwnLogin      api::holds::renew;
+    DELETE "/api/v1/holds/{hold}"                         OwnLogin      api::holds::release;
+    GET    "/api/v1/leader"                               OwnLogin      api::holds::leader;
+
     GET    "/api/v1/services"                             Find          api::services::list;
     GET    "/api/v1/services/{service}"                   Find          api::services::instances;
     DELETE "/api/v1/services/{service}/{id}"              App           api::services::deregister;
@@ -243,6 +249,10 @@ async fn handle(
     let query = Query::parse(head.uri.query().unwrap_or_default());
     let call = Call { agent, caller, headers: head.headers, path: path?, query, body, memory: Vec::new() };
     let handled = (route.handler)(call);
+    // A caller that disconnects gives up its place in a queue.
+    if route.need == Need::OwnLogin {
+        return handled.await.map_err(Problem::of_caller);
+    }
     if route.method == Method::GET {
         return handled.await;
     }
@@ -286,6 +296,7 @@ fn explain(problem: &Problem, is_consul: bool) -> Response {
     let response = match is_consul {
         true => content("text/plain; charset=utf-8", message + "\n"),
         false => json(&match (problem.reason, problem.place.as_deref()) {
+            _ if problem.code.is_some() => json!({"error": message, "reason": problem.code}),
             (Some(Reason::Compacted), _) => json!({"error": message, "reason": "compacted"}),
             (Some(Reason::NoLeader), _) => json!({"error": message, "reason": "no_leader"}),
             (_, Some(Place::Encoding)) => json!({"error": message, "reason": "encoding"}),

@@ -158,7 +158,7 @@ pub struct InstanceName {
 }
 
 impl InstanceName {
-    pub(super) fn new(service: &str, id: &str) -> Result<InstanceName, NameError> {
+    pub fn new(service: &str, id: &str) -> Result<InstanceName, NameError> {
         check_name(service)?;
         check_name(id)?;
         Ok(InstanceName { service: service.to_owned(), id: id.to_owned() })

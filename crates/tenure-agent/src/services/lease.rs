@@ -15,8 +15,8 @@ use super::{
 };
 
 /// The reasons for a revoke that the owner of the lease acts on.
-pub(super) const DEREGISTERED: &str = "deregistered";
-const REPLACED: &str = "replaced by a new registration";
+pub const DEREGISTERED: &str = "deregistered";
+pub const REPLACED: &str = "replaced by a new registration";
 
 /// The reason for the release of an instance that was critical for longer than its limit.
 pub(super) const DROPPED: &str = "its checks have failed for too long";

@@ -408,6 +408,14 @@ impl Session {
         self.id()
     }
 
+    /// Leaves the lease and its locks to another process, which can rely on them until the result. The session is lost from now on.
+    #[doc(hidden)]
+    pub fn hand_over(&self) -> Deadline {
+        let deadline = self.deadline();
+        self.abandon();
+        deadline
+    }
+
     /// Lets the lease expire with its locks, because their work may still run. The session is lost from now on.
     pub(crate) fn abandon(&self) {
         self.0.witnessed.cancel();

@@ -73,7 +73,10 @@ async fn respond<T: Serialize>(
     service: Option<&str>,
     page: impl Fn(&List, &Paging) -> Page<T> + Send + Sync + 'static,
 ) -> Result<Response> {
-    let paging = Paging::of(&call.query)?;
+    let mut paging = Paging::of(&call.query)?;
+    if service.is_some() && call.query.switch("all")? {
+        paging.limit = usize::MAX;
+    }
     let catalog = Arc::clone(&call.agent.catalog);
     let age = catalog.ask(service).await?;
     let first = page(&catalog.list(), &paging);

@@ -32,6 +32,8 @@ pub(crate) enum Need {
     /// The read token or the app token.
     Find,
     App,
+    /// The app token. The route acts with the caller's own login for the cluster, which is in `Authorization`.
+    OwnLogin,
     Read,
     Sessions,
     /// Consul's KV store, in which only the kv token shows more than configuration sets.
@@ -61,7 +63,8 @@ impl ListenerPolicy {
 pub(crate) struct Caller {
     pub(crate) roles: Roles,
     has_unknown_token: bool,
-    is_local: bool,
+    /// Whether it is certainly on this machine.
+    pub(crate) is_local: bool,
 }
 
 impl Caller {
@@ -96,7 +99,7 @@ impl Need {
         match self {
             Need::Nothing | Need::SessionToken | Need::Admin => &[],
             Need::ServiceLists | Need::Find => &[Role::App, Role::Read],
-            Need::App => &[Role::App],
+            Need::App | Need::OwnLogin => &[Role::App],
             Need::Read => &[Role::Read],
             Need::Sessions => &[Role::Sessions],
             Need::Keys => &[Role::Kv, Role::App, Role::Read],
@@ -133,10 +136,11 @@ pub(crate) fn authorize_token(
     caller.require(need).map(|()| caller)
 }
 
-/// On the routes of web sessions, `Authorization` belongs to the session.
+/// On the routes of web sessions, `Authorization` belongs to the session. On those of holds, it has a login for the cluster.
 pub(crate) fn token(headers: &HeaderMap, need: Need) -> Option<&[u8]> {
     let own = TOKEN_HEADERS.iter().filter_map(|name| headers.get(name));
-    let bearer = || bearer(headers).filter(|_| !matches!(need, Need::Sessions | Need::SessionToken));
+    let bearer =
+        || bearer(headers).filter(|_| !matches!(need, Need::Sessions | Need::SessionToken | Need::OwnLogin));
     own.map(|value| value.as_bytes()).find(|token| !token.is_empty()).or_else(|| bearer().map(str::as_bytes))
 }
 

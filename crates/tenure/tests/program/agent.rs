@@ -10,6 +10,7 @@ mod definitions;
 mod dns;
 mod failures;
 mod faults;
+mod holds;
 mod kv;
 mod kv_locks;
 mod kv_sets;

@@ -8,7 +8,8 @@ use crate::harness::{
 };
 
 /// Each is a part of the name of exactly one test.
-const SAMPLE: [&str; 12] = [
+const SAMPLE: [&str; 13] = [
+    "a_caller_without_a_login_does_not_act_with_the_agents_certificate",
     "only_the_secured_pass_refuses_foreign_keys_and_clients_without_a_certificate",
     "a_cluster_is_restored_forced_and_extended",
     "json_and_yaml_output_is_consistent_between_commands",

@@ -9,6 +9,7 @@ mod events;
 mod external;
 mod failures;
 mod faults;
+mod holds;
 mod indexes;
 mod kv;
 mod kv_locks;

@@ -50,7 +50,7 @@ fn each_route_accepts_only_its_tokens() {
             "Nothing" | "SessionToken" => &["none", "unknown", "read", "app", "sessions", "kv", "admin"],
             "ServiceLists" => &["none", "read", "app", "sessions", "kv", "admin"],
             "Find" => &["read", "app", "admin"],
-            "App" => &["app", "admin"],
+            "App" | "OwnLogin" => &["app", "admin"],
             "Read" => &["read", "admin"],
             "Sessions" => &["sessions", "admin"],
             // The path is outside of configuration sets.
@@ -58,7 +58,10 @@ fn each_route_accepts_only_its_tokens() {
             _ => &["admin"],
         };
         // Only these needs allow changes.
-        assert!(method == "GET" || ["App", "Sessions", "Kv", "Admin"].contains(&&*need), "{method} {path}");
+        assert!(
+            method == "GET" || ["App", "OwnLogin", "Sessions", "Kv", "Admin"].contains(&&*need),
+            "{method} {path}"
+        );
         for (caller, header) in ["none", "unknown", "read", "app", "sessions", "kv", "admin"]
             .into_iter()
             .zip(["Tenure-Token", "X-Consul-Token"].iter().cycle())

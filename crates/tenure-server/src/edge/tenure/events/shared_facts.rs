@@ -49,7 +49,7 @@ pub(super) fn shared_facts(
         group.majority("parent", |_, lease| {
             Some(lease.terms.parent).filter(|id| !id.is_none()).map(Value::Lease)
         }),
-        group.majority("reason", |_, lease| text(reason(lease))),
+        group.majority("reason", |_, lease| text(reason_without_machine(lease))),
         group.majority("outage", |event, lease| outage(event, lease, outages)),
     ];
     let mut facts: Vec<_> = facts.into_iter().flatten().collect();
@@ -133,7 +133,8 @@ fn machine<'a>(lease: &'a EndedLease, describer: &Describer) -> Option<Value<'a>
     }
 }
 
-fn reason(lease: &EndedLease) -> &str {
+/// Exits on different machines have the same reason.
+fn reason_without_machine(lease: &EndedLease) -> &str {
     match &lease.cause {
         EndCause::Revoked { reason } | EndCause::Released { reason } => reason,
         EndCause::Exited { .. } => EXITED,

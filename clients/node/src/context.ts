@@ -1,0 +1,48 @@
+// What all parts of a client share.
+
+import type { Transport } from './transport.ts';
+
+/** `console`, and the loggers of pino and winston, have this method. */
+export interface Logger {
+  warn(message: string): void;
+}
+
+export interface Context {
+  readonly transport: Transport;
+  readonly holder: string;
+  readonly releaseOnExit: boolean;
+  readonly requestTimeout: number;
+  readonly logger: Logger;
+  /** Aborts when the client starts to close. */
+  readonly closing: AbortSignal;
+  /** Closing the client waits for these locks, registrations and followers. */
+  readonly open: Map<unknown, Open>;
+}
+
+export interface Open {
+  readonly ended: Promise<unknown>;
+  /** Asks it to end. */
+  stop(reason: unknown): void;
+  /** Called if it has not ended within the close timeout. */
+  abandon?(): void;
+}
+
+export function keepOpen(context: Context, owner: object, open: Open): void {
+  context.open.set(owner, open);
+  void open.ended.then(() => context.open.delete(owner));
+  if (context.closing.aborted) open.stop(context.closing.reason);
+}
+
+/** Aborts with the caller's signal, or when the client closes. */
+export function untilClosing(context: Context, signal: AbortSignal | undefined): AbortSignal {
+  return signal ? AbortSignal.any([signal, context.closing]) : context.closing;
+}
+
+/** Names and reasons come from users, and must not start a line of their own. */
+export function warn(context: Context, message: string): void {
+  context.logger.warn(`tenure: ${message}`.replace(/\p{Cc}/gu, (control) => `\\u{${control.codePointAt(0)!.toString(16)}}`));
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,0 +1,43 @@
+// The errors of this package. A call that its own `signal` aborts rejects with the signal's reason instead.
+
+/** The base of all errors. */
+export class TenureError extends Error {
+  override name = this.constructor.name;
+}
+
+/** An argument is invalid. */
+export class InvalidArgumentError extends TenureError {}
+
+/** The agent or the cluster did not answer in time, or is overloaded. The same call can succeed later. */
+export class UnavailableError extends TenureError {}
+
+/** The agent's token or the login is missing or wrong, or the user lacks a permission. */
+export class PermissionError extends TenureError {}
+
+/** The cluster accepts no new data. Renewals and releases still work. */
+export class StoreFullError extends TenureError {}
+
+/** The configuration set does not exist. */
+export class NotFoundError extends TenureError {}
+
+/** Another holder kept the lock for the whole `timeout`. */
+export class LockTimeoutError extends TenureError {}
+
+/** No renewal was answered for two thirds of the TTL. The lock is still held, so there is time to stop the work. */
+export class AtRiskError extends TenureError {}
+
+/** The client is closed. */
+export class ClosedError extends TenureError {}
+
+/** `deadline` means that no renewal was answered in time. `replaced` and `deregistered` apply only to instances. */
+export type LossReason = 'deadline' | 'expired' | 'revoked' | 'broken' | 'released' | 'replaced' | 'deregistered' | 'unknown';
+
+/** A lock or a registration has ended. Another process may have it now. */
+export class LostError extends TenureError {
+  readonly reason: LossReason;
+
+  constructor(message: string, reason: LossReason) {
+    super(message);
+    this.reason = reason;
+  }
+}

@@ -1,0 +1,194 @@
+// A *hold* is the agent's name for a lock or a registration with its lease. This file takes one, renews it, watches it and releases it.
+// The program itself sends each renewal, so the lease expires if the program hangs.
+
+import { type Context, messageOf, warn } from './context.ts';
+import { LostError, UnavailableError } from './errors.ts';
+import { Backoff, Deadline, Moment, TIMER_MAX } from './time.ts';
+import type { Request } from './transport.ts';
+import { Witness } from './witness.ts';
+
+/** Most locks are released before this time, and need no watch. */
+const WATCH_DELAY = 100;
+const WATCH_LENGTH = 60_000;
+
+/** The agent's response. */
+export interface Grant {
+  hold: string;
+  valid_ms: number;
+  ttl_ms: number;
+  lease: string;
+  key: string;
+  token: number;
+  witness: string | null;
+}
+
+export interface Owner {
+  /** The body of the next renewal. */
+  report?(): object;
+  /** Called after each attempt to renew, before the deadline moves. */
+  attempted(error?: unknown): void;
+  lost(error: LostError): void;
+}
+
+export class Hold {
+  readonly grant: Grant;
+  readonly #context: Context;
+  readonly #stopped = new AbortController();
+  readonly #backoff = new Backoff();
+  #deadline: Deadline;
+  #witness: Witness | undefined;
+  #owner: Owner | undefined;
+  #watchTimer: NodeJS.Timeout | undefined;
+  /** Undefined while a renewal runs. */
+  #renewalTimer: NodeJS.Timeout | undefined;
+  #isRenewalDue = false;
+
+  private constructor(context: Context, grant: Grant, sentAt: Moment) {
+    this.#context = context;
+    this.grant = grant;
+    this.#deadline = new Deadline(grant.valid_ms, sentAt);
+  }
+
+  /** One attempt. The result is not at risk. */
+  static async take(context: Context, body: object, timeout: number, signal: AbortSignal): Promise<Hold> {
+    const sentAt = new Moment();
+    const undo = (late: unknown): void => new Hold(context, late as Grant, sentAt).discard();
+    const request = { method: 'POST', path: '/api/v1/holds', body, needsLogin: true, timeout, signal, undo };
+    const hold = new Hold(context, await context.transport.call<Grant>(request), sentAt);
+    try {
+      if (hold.grant.witness) hold.#witness = await Witness.open(context, hold.grant.witness);
+      // After a long wait, the margin for the drift of clocks can exceed the TTL.
+      if (hold.remaining < hold.grant.ttl_ms / 2) hold.#deadline = await hold.#sendRenewal({ signal, ref: true });
+      if (hold.isAtRisk) throw new UnavailableError(`the answers take too long for a TTL of ${hold.grant.ttl_ms} ms`);
+      signal.throwIfAborted();
+      return hold;
+    } catch (error) {
+      hold.discard();
+      throw error instanceof LostError && error.reason === 'expired' ? new UnavailableError(error.message) : error;
+    }
+  }
+
+  get remaining(): number {
+    return this.#deadline.remaining;
+  }
+
+  get isAtRisk(): boolean {
+    return this.remaining <= this.grant.ttl_ms / 3;
+  }
+
+  keep(owner: Owner): void {
+    this.#owner = owner;
+    this.#scheduleRenewal(this.#untilRenewal());
+    this.#watchTimer = setTimeout(() => void this.#watch(), WATCH_DELAY).unref();
+  }
+
+  renewNow(): void {
+    if (this.#renewalTimer) this.#scheduleRenewal(0);
+    else this.#isRenewalDue = true;
+  }
+
+  /** Sends no more renewals. */
+  stop(): void {
+    this.#owner = undefined;
+    clearTimeout(this.#renewalTimer);
+    clearTimeout(this.#watchTimer);
+    this.#stopped.abort(null);
+  }
+
+  /** Leaves the lease to expire, even if the process exits. */
+  abandon(): void {
+    this.stop();
+    this.#witness?.cancel();
+  }
+
+  /** Throws only if the hold was lost before. If the first attempt fails, the others run in the background. */
+  async release(): Promise<void> {
+    this.stop();
+    try {
+      await this.#send({ method: 'DELETE', ref: true });
+    } catch (error) {
+      if (!(error instanceof LostError)) return void this.#keepReleasing();
+      this.#witness?.cancel();
+      throw error;
+    }
+    this.#witness?.cancel();
+  }
+
+  /** Releases it in the background. */
+  discard(): void {
+    this.release().catch(() => {});
+  }
+
+  async #keepReleasing(): Promise<void> {
+    const end = new Deadline(this.grant.ttl_ms);
+    const { closing } = this.#context;
+    for (;;) {
+      await this.#backoff.wait(closing, { ref: false });
+      try {
+        await this.#send({ method: 'DELETE' });
+      } catch (error) {
+        if (!(error instanceof LostError)) {
+          if (end.remaining > 0 && !closing.aborted) continue;
+          warn(this.#context, `cannot release ${this.grant.key}, so it will expire: ${messageOf(error)}`);
+        }
+      }
+      return this.#witness?.cancel();
+    }
+  }
+
+  /** A renewal is due when a third of the TTL has passed, or up to 15 % earlier. */
+  #untilRenewal(): number {
+    const ttl = this.grant.ttl_ms;
+    return Math.max(0, this.remaining - ttl + (ttl / 3) * (1 - 0.15 * Math.random()));
+  }
+
+  #scheduleRenewal(delay: number): void {
+    clearTimeout(this.#renewalTimer);
+    this.#renewalTimer = setTimeout(() => void this.#renew(), Math.min(delay, TIMER_MAX)).unref();
+  }
+
+  async #renew(): Promise<void> {
+    this.#renewalTimer = undefined;
+    this.#isRenewalDue = false;
+    let delay: number;
+    try {
+      const deadline = await this.#sendRenewal({ body: this.#owner?.report?.(), signal: this.#stopped.signal });
+      this.#owner?.attempted();
+      if (deadline.remaining > this.remaining) this.#deadline = deadline;
+      this.#backoff.reset();
+      delay = this.#untilRenewal();
+    } catch (error) {
+      if (error instanceof LostError) return this.#owner?.lost(error);
+      this.#owner?.attempted(error);
+      delay = Math.min(this.#backoff.next(), this.grant.ttl_ms / 20);
+    }
+    if (this.#owner) this.#scheduleRenewal(this.#isRenewalDue ? 0 : delay);
+  }
+
+  async #sendRenewal(request: Partial<Request>): Promise<Deadline> {
+    const sentAt = new Moment();
+    const { valid_ms } = await this.#send<Pick<Grant, 'valid_ms'>>({ method: 'PUT', ...request });
+    return new Deadline(valid_ms, sentAt);
+  }
+
+  /** Without this, only the next renewal would notice that the lock was broken. */
+  async #watch(): Promise<void> {
+    const { signal } = this.#stopped;
+    const backoff = new Backoff();
+    const timeout = WATCH_LENGTH + this.#context.requestTimeout;
+    while (!signal.aborted) {
+      try {
+        await this.#send({ method: 'GET', timeout, signal }, `?wait=${WATCH_LENGTH}ms`);
+        backoff.reset();
+      } catch (error) {
+        if (error instanceof LostError) return this.#owner?.lost(error);
+        await backoff.wait(signal, { ref: false });
+      }
+    }
+  }
+
+  #send<T>(request: Partial<Request> & { method: string }, query = ''): Promise<T> {
+    const { transport, requestTimeout: timeout } = this.#context;
+    return transport.call<T>({ path: `/api/v1/holds/${this.grant.hold}${query}`, needsLogin: true, timeout, ref: false, ...request });
+  }
+}

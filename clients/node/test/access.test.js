@@ -1,0 +1,48 @@
+// TLS, the agent's token, and the program's own login.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+
+import { PermissionError } from '../src/index.ts';
+import { Agent, directory, HOUR, Server } from './harness.js';
+
+const server = await Server.start();
+await server.tenure('cert', 'init', '--dir=certs');
+await server.tenure('cert', 'member', 'agent=127.0.0.1', '--dir=certs');
+await server.tenure('role', 'allow', 'shop', '--lock=shop', '--service=web');
+await server.tenure('user', 'add', 'root:root');
+await server.tenure('user', 'add', 'shop:pä:ss', '--role=shop');
+await server.tenure('auth', 'enable');
+
+const socket = join(directory, 'agent.sock');
+const flags = ['--user=root:root', '--tls-cert=certs/agent.pem', '--tls-key=certs/agent.key', `--listen=unix:${socket}`];
+const agent = await Agent.start(server, ...flags);
+const login = { user: 'shop', password: 'pä:ss' };
+const tls = { ca: readFileSync(join(directory, 'certs/ca.pem')) };
+const access = { agent: `https://${agent.address}`, tls, agentToken: agent.token('app'), login };
+
+test('a program has only the permissions of its own user', async () => {
+  for (const options of [access, { ...access, agent: `unix:${socket}`, tls: undefined }]) {
+    await using client = agent.client(options);
+    await using _lock = await client.lock('shop', { ttl: HOUR, timeout: 0 });
+    await using _instance = await client.register('web', { ttl: HOUR });
+    await using _list = await client.followService('web');
+    await assert.rejects(client.lock('bank'), PermissionError);
+    await assert.rejects(client.lead('bank', assert.fail), PermissionError);
+    await assert.rejects(client.followLeader('bank'), PermissionError);
+    await assert.rejects(client.register('bank'), PermissionError);
+  }
+});
+
+test('a call with missing access fails instead of waiting', async () => {
+  for (const [change, message] of [
+    [{ login: undefined }, /login of the caller/],
+    [{ login: { ...login, password: 'wrong' } }, /invalid user ID or password/],
+    [{ agentToken: undefined }, /app or admin token/],
+    [{ tls: undefined }, /certificate/],
+  ]) {
+    await assert.rejects(agent.client({ ...access, ...change }).lock('shop'), message);
+  }
+});

@@ -1,0 +1,88 @@
+//! Lists an instance for a program that renews its lease through the agent's API for holds. Unlike `reconcile.rs`, it keeps no state: the
+//! program registers again when it has lost the key, and says whether it is a stand-in.
+
+use std::time::Duration;
+
+use tenure_client::{
+    Client, ClientError, Compare, Delete, Get, LeaseId, Put, Txn, etcdserverpb::RequestOp, mvccpb::KeyValue,
+};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    instance::{Health, InstanceName, Record},
+    late, lease,
+    outcome::Outcome,
+    takeover::{Rival, Role},
+    value::Value,
+};
+
+/// A rival can become late without a change of the key, so a watch would not be enough.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Attaches the instance's key to the lease. It waits while another process has the better right to the key, and returns false if
+/// that takes longer than `wait`.
+pub async fn list(
+    client: &Client,
+    name: &InstanceName,
+    value: &Value,
+    lease: LeaseId,
+    wait: Option<Duration>,
+) -> Result<bool, ClientError> {
+    let began = Instant::now();
+    let role = if value.is_stand_in { Role::StandIn } else { Role::Newcomer };
+    let is_healthy = value.record.health == Health::Healthy;
+    loop {
+        let key = name.instance_key();
+        let missing = KeyValue { key: key.clone().into(), ..KeyValue::default() };
+        let found = client.get(Get::key(key.clone())).await?.kvs.pop().unwrap_or(missing);
+        let rival = rival(client, name, &found).await?;
+        if rival.is_some_and(|rival| !role.displaces(is_healthy, rival)) {
+            match wait.map_or(PAUSE, |wait| wait.saturating_sub(began.elapsed())) {
+                Duration::ZERO => return Ok(false),
+                left => sleep(left.min(PAUSE)).await,
+            }
+        } else if swap(client, &found, Put::new(key, value.encode()).lease(lease)).await? {
+            if rival.is_some() && is_healthy && !value.is_stand_in {
+                lease::replace(client, LeaseId(found.lease)).await;
+            }
+            return Ok(true);
+        }
+    }
+}
+
+async fn rival(client: &Client, name: &InstanceName, key: &KeyValue) -> Result<Option<Rival>, ClientError> {
+    if key.lease == 0 {
+        return Ok(None);
+    }
+    let Value { record, is_stand_in, .. } = Value::decode(&key.value, &name.id);
+    let is_healthy = record.health == Health::Healthy && !late::includes(client, key.lease).await?;
+    Ok(Some(Rival { is_healthy, is_stand_in }))
+}
+
+/// Stores the health in the instance's key. Returns false if the key has changed since it was read.
+pub async fn report(
+    client: &Client,
+    name: &InstanceName,
+    key: &KeyValue,
+    outcome: Outcome,
+) -> Result<bool, ClientError> {
+    let listed = Value::decode(&key.value, &name.id);
+    let (health, output) = outcome.encode();
+    let must_withdraw = (listed.record.health, health) == (Health::Healthy, Health::Critical);
+    let value = Value { record: Record { health, output, ..listed.record }, ..listed }.encode();
+    if key.value == value {
+        return Ok(true);
+    }
+    match swap(client, key, Put::new(key.key.clone(), value).lease(LeaseId(key.lease))).await {
+        // A full store still accepts deletions.
+        Err(error) if must_withdraw && !error.is_transient() => {
+            swap(client, key, Delete::key(key.key.clone())).await.map(|_| false)
+        }
+        swapped => swapped,
+    }
+}
+
+async fn swap(client: &Client, key: &KeyValue, change: impl Into<RequestOp>) -> Result<bool, ClientError> {
+    let is_unchanged = Compare::mod_revision(key.key.clone()).equal(key.mod_revision);
+    Ok(client.txn(Txn::new().when(is_unchanged).then(change)).await?.succeeded)
+}
