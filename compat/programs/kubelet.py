@@ -1,11 +1,12 @@
 """A stand-in for the kubelet, the scheduler, the storage driver and DNS. It runs the pods of an API server, and reports their status.
 
-It implements only what the Helm chart uses: one container per pod, init containers, HTTP probes, preStop, secrets and claims. Services
-resolve to their pods. Each pod has a node of its own.
+It implements only what the Helm chart uses: one container per pod, init containers, sidecars, HTTP probes, preStop, secrets and claims.
+Services resolve to their pods. Each pod has a node of its own, unless it names one. All nodes share their hostPath volumes.
 """
 
 import base64
 import contextlib
+import json
 import os
 import re
 import shlex
@@ -23,6 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from apiserver import ApiServer
+from image import stages
 from processes import Process
 from sandboxes import Container, Engine, Mount, Sandbox
 
@@ -73,11 +75,13 @@ class Pod:
         self.address: str | None = None
         self.ready = False
         self.deleted = threading.Event()
-        self.node = f"node-{self.metadata['uid']}"
+        self.node = _named_node(self.spec) or f"node-{self.metadata['uid']}"
         # On a dead node, nothing restarts the pod or confirms its deletion.
         self.is_on_dead_node = False
         # One process for each start of the container.
         self.runs: list[Process] = []
+        # They start once, and run until the pod ends.
+        self.sidecars: list[Process] = []
 
     def run(self) -> None:
         assert not self.spec["enableServiceLinks"]
@@ -89,11 +93,15 @@ class Pod:
             self.address = sandbox.address
             code = 0
             for spec in (*self.spec.get("initContainers", []), self._container):
-                code = code or self._run_container(spec, sandbox, volumes)
+                if spec.get("restartPolicy") == "Always":
+                    self.sidecars.append(self._start_container(spec, sandbox, volumes).process)
+                else:
+                    code = code or self._run_container(spec, sandbox, volumes)
             while self.spec["restartPolicy"] == "Always" and not self.is_on_dead_node and not self.deleted.wait(_RESTART_SECONDS):
                 code = self._run_container(self._container, sandbox, volumes)
             self.address = None
-            sandbox.holder.kill()
+            for process in (*self.sidecars, sandbox.holder):
+                process.kill()
             if not self.is_on_dead_node:
                 self._report("Succeeded" if code == 0 else "Failed", ready=False)
 
@@ -105,13 +113,20 @@ class Pod:
         with _ignore(404, 409):
             self._api.request("DELETE", self._path, {"gracePeriodSeconds": 0, "preconditions": {"uid": self.metadata["uid"]}})
 
-    def _run_container(self, spec: Any, sandbox: Sandbox, volumes: Mapping[str, Path]) -> int:
+    def _start_container(self, spec: Any, sandbox: Sandbox, volumes: Mapping[str, Path]) -> Container:
         env = self._env(spec)
-        command = [_expand(word, env) for word in spec["command"] + spec.get("args", [])]
+        entrypoint = spec.get("command") or json.loads(dict(stages()[-1])["ENTRYPOINT"])
+        command = [_expand(word, env) for word in entrypoint + spec.get("args", [])]
         mounts = [Mount(volumes[mount["name"]], mount["mountPath"], mount.get("readOnly", False)) for mount in spec.get("volumeMounts", [])]
         mounts.append(self._images.get(spec["image"]) or program("tenure"))
-        ids = [self.spec["securityContext"][key] for key in ("runAsUser", "runAsGroup", "fsGroup")]
-        container = self._engine.start(sandbox, command, env, mounts, ids, spec.get("workingDir", "/"))
+        security = self.spec["securityContext"] | spec.get("securityContext", {})
+        assert security["runAsUser"] != 0 or not security.get("runAsNonRoot")
+        ids = [security["runAsUser"], security.get("runAsGroup", 0), security.get("fsGroup", 0)]
+        capabilities = security.get("capabilities", {}).get("add", [])
+        return self._engine.start(sandbox, command, env, mounts, ids, spec.get("workingDir", "/"), capabilities)
+
+    def _run_container(self, spec: Any, sandbox: Sandbox, volumes: Mapping[str, Path]) -> int:
+        container = self._start_container(spec, sandbox, volumes)
         self.runs.append(container.process)
         startup, readiness, liveness = (Probe(spec, f"{x}Probe", sandbox.address) for x in ("startup", "readiness", "liveness"))
         while not self.deleted.wait(_POLL_SECONDS) and container.process.running() and not (startup.failed or liveness.failed):
@@ -164,7 +179,7 @@ class Pod:
             if not source:
                 env[name] = _expand(variable["value"], env)
             elif field := source.get("fieldRef"):
-                fields = {**self.metadata, "status.podIP": self.address}
+                fields = {**self.metadata, "status.podIP": self.address, "spec.nodeName": self.node}
                 env[name] = fields[field["fieldPath"].removeprefix("metadata.")]
             elif key := source.get("secretKeyRef"):
                 env[name] = base64.b64decode(self._get("secrets", key["name"])["data"][key["key"]]).decode()
@@ -187,6 +202,12 @@ class Pod:
         """Returns the directory of a volume, unless its claim or secret is missing."""
         if claim := volume.get("persistentVolumeClaim"):
             return self._claim(claim["claimName"])
+        if host_path := volume.get("hostPath"):
+            assert host_path["type"] == "DirectoryOrCreate"
+            on_host = self._directory / "host" / str(host_path["path"]).lstrip("/")
+            on_host.mkdir(parents=True, exist_ok=True)
+            on_host.chmod(0o755)
+            return on_host
         directory = self._directory / f"{self.metadata['uid']}-{volume['name']}"
         directory.mkdir(exist_ok=True)
         if "emptyDir" in volume:
@@ -216,7 +237,7 @@ class Pod:
         return None
 
     def _give_to_group(self, path: Path, mode: int) -> None:
-        os.chown(path, 0, self.spec["securityContext"]["fsGroup"])
+        os.chown(path, 0, self.spec["securityContext"].get("fsGroup", 0))
         path.chmod(mode)
 
     def _get(self, kind: str, name: str) -> Any:
@@ -299,6 +320,13 @@ class Kubelet:
 def program(name: str, path: Path | None = None) -> Mount:
     """The program of an image. By default, it is the one on the PATH."""
     return Mount(Path(path or shutil.which(name) or name).resolve(strict=True), f"/usr/local/bin/{name}")
+
+
+def _named_node(spec: Any) -> str | None:
+    """The controller for DaemonSets names the node in an affinity."""
+    required = spec.get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution", {})
+    names = (field["values"][0] for term in required.get("nodeSelectorTerms", []) for field in term.get("matchFields", []))
+    return next(names, None)
 
 
 def _expand(text: str, env: dict[str, str]) -> str:

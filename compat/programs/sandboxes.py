@@ -103,14 +103,25 @@ class Engine:
         return Sandbox(name, address, holder)
 
     def start(
-        self, sandbox: Sandbox, command: Sequence[str], env: Mapping[str, str], mounts: Sequence[Mount], ids: Sequence[int], cwd: str
+        self,
+        sandbox: Sandbox,
+        command: Sequence[str],
+        env: Mapping[str, str],
+        mounts: Sequence[Mount],
+        ids: Sequence[int],
+        cwd: str,
+        capabilities: Sequence[str] = (),
     ) -> Container:
-        """Starts a command without capabilities on a read-only root. `ids` are its user, its group, and a further group."""
+        """Starts a command on a read-only root. `ids` are its user, its group, and a further group. Only root gets the `capabilities`."""
         user, group, further_group = ids
         variables = [word for instruction, arguments in stages()[-1] if instruction == "ENV" for word in shlex.split(arguments)]
         variables += [f"{name}={value}" for name, value in {"PATH": PATH, **env}.items()]
         as_user = ["env", "--ignore-environment", f"--chdir={cwd}", *variables, "setpriv", f"--reuid={user}", f"--regid={group}"]
-        as_user += [f"--groups={further_group}", "--no-new-privs", "--bounding-set=-all"]
+        as_user += [
+            f"--groups={further_group}",
+            "--no-new-privs",
+            "--bounding-set=-all" + "".join(f",+{name.lower()}" for name in capabilities),
+        ]
         script = [*self._mount_root(mounts), ["exec", "chroot", str(self._root), *as_user, *command]]
         enter = ["nsenter", f"--target={sandbox.holder.child.pid}", "--net", "--uts"]
         isolate = ["unshare", "--mount", "--pid", "--kill-child"]

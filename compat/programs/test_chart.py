@@ -144,6 +144,9 @@ def test_an_upgrade_without_changes_renders_the_same_objects():
         ("agent.criticalAfter=45", "/agent/criticalAfter"),
         ("agent.criticalAfter=0s", "/agent/criticalAfter"),
         ("agent.likeConsul=yes", "/agent/likeConsul"),
+        ("witness.enabled=true", "set witness.login.certificateSecret"),
+        ("witness.checkNetworks={pods}", "/witness/checkNetworks/0"),
+        ("witness.login.passwordSecret=root", "'passwordSecret' not allowed"),
         ("agent.tokenSecret=", "set agent.tokenSecret"),
         ("agent.tlsSecret=", "set agent.tlsSecret"),
         ("agent.login.certificateSecret=", "set agent.login.certificateSecret"),
@@ -280,6 +283,45 @@ def test_argo_cd_does_not_prune_claims():
 
 def test_the_spare_agent_is_optional():
     assert [name for kind, name in rendered(full_values(), "--set=agent.spare=false") if kind == "Deployment"] == ["tenure-agent"]
+
+
+def witness_pod(values, *flags):
+    return rendered(values, "--set=witness.enabled=true", *flags)["DaemonSet", "tenure-witness"]["spec"]["template"]
+
+
+def test_witnesses_are_optional_and_change_no_other_object():
+    without = rendered(FORMS["other settings"])
+    assert rendered(FORMS["other settings"], "--set=witness=null") == without
+    objects = rendered(FORMS["other settings"], "--set=witness.enabled=true")
+    del objects["DaemonSet", "tenure-witness"]
+    assert objects == without
+
+
+def test_reused_values_may_have_only_the_switch_for_witnesses():
+    witness_pod(FORMS["default"], "--set=witness.login=null,witness.checkNetworks=null,witness.nodeSelector=null,witness.resources=null")
+
+
+def test_witnesses_do_not_follow_the_members_to_their_nodes():
+    pod = witness_pod(FORMS["other settings"], "--set=witness.nodeSelector.pool=apps")["spec"]
+    assert (pod["nodeSelector"], pod["tolerations"]) == ({"kubernetes.io/os": "linux", "pool": "apps"}, [{"operator": "Exists"}])
+
+
+@pytest.mark.parametrize("setting, user", [("null", 10001), ("1000680000", 1000680000)])
+def test_the_user_of_the_witness_owns_the_directory(setting, user):
+    pod = witness_pod(FORMS["default"], f"--set=podSecurityContext.runAsUser={setting}")["spec"]
+    assert (pod["securityContext"]["runAsUser"], pod["initContainers"][0]["command"][1]) == (user, str(user))
+
+
+def test_the_witnesses_of_two_releases_share_no_directory():
+    releases = [[], ["--namespace=other"]]
+    paths = [witness_pod(FORMS["default"], *flags)["spec"]["volumes"][0]["hostPath"]["path"] for flags in releases]
+    assert paths == ["/run/tenure-witness/default/tenure", "/run/tenure-witness/other/tenure"]
+    assert "/run/tenure-witness/default/locks" in render(FORMS["default"], "--set=witness.enabled=true,fullnameOverride=locks")
+
+
+def test_the_strict_network_policy_lets_witnesses_reach_the_members():
+    _, clients = rendered(FORMS["other settings"])["NetworkPolicy", "tenure"]["spec"]["ingress"]
+    assert clients["from"][0]["podSelector"]["matchLabels"].items() <= witness_pod(FORMS["other settings"])["metadata"]["labels"].items()
 
 
 def test_a_registry_can_have_a_port():

@@ -1,4 +1,6 @@
-"""The commands for agents in docs/operations/kubernetes.md. test_chart.py says what is not covered."""
+"""The commands for agents and witnesses in docs/operations/kubernetes.md, and the sidecar of docs/guides/crashes.md.
+test_chart.py says what is not covered.
+"""
 
 import json
 import socket
@@ -7,7 +9,22 @@ import subprocess
 import pytest
 import yaml
 
-from chart import PAGE, agent_pod, asked_names, blocks, curl, full_values, install, keys, reissue, tenure
+from chart import (
+    PAGE,
+    ROOT,
+    UPGRADE,
+    agent_pod,
+    asked_names,
+    blocks,
+    curl,
+    full_values,
+    install,
+    keys,
+    prepare,
+    reissue,
+    tenure,
+    write_values,
+)
 from processes import run
 from sandboxes import GATEWAY
 from waiting import wait_for
@@ -143,3 +160,83 @@ def test_replaced_pods_leave_no_nodes_and_a_dead_agent_has_critical_instances(pl
     plane.sh(*blocks("Give up the volume"))
     wait_for("the node of the agent without a volume", has_only_current_nodes)
     assert get("catalog/node/tenure-agent")["Node"]["ID"] != node_id
+
+
+NODE = "worker-1.example.com"
+PODS = "/api/v1/namespaces/tenure/pods"
+# Without a command, it has no supervisor. Each start has its own ID, so that it does not replace the instance of the previous one.
+HOLDER = ["sh", "-c", "exec tenure service register web --port 8080 --ttl 1h --id $(date +%s%N)"]
+
+
+def start_holder(plane, spec, env):
+    """Runs the holder in a pod from the docs. Its container has its own PID namespace, and shares only the socket's volume."""
+    spec["containers"][0] |= {"command": HOLDER, "env": env}
+    # kubelet.py implements neither.
+    spec |= {"enableServiceLinks": False, "automountServiceAccountToken": False}
+    plane.api.request("POST", PODS, {"metadata": {"name": "app"}, "spec": spec})
+    plane.sh("kubectl wait pod/app --for condition=ready --timeout 3m")
+
+
+def web_leases(plane):
+    return {lease["id"] for lease in tenure(plane, "lease ls") if lease["holder"].startswith("web/")}
+
+
+def kill_holder(plane, kubelet):
+    """Sends SIGKILL once the holder has reached the witness. Returns the explanation of its lease, after that has ended."""
+    (lease,) = wait_for("the lease", lambda: web_leases(plane))
+    # 03 is the state of a connected socket.
+    wait_for("the connection to the witness", lambda: plane.sh("kubectl exec app -- grep ' 03 .*witness.sock' /proc/net/unix"))
+    kubelet.pod("app").runs[-1].kill()
+    wait_for("the lease to end", lambda: lease not in web_leases(plane))
+    return plane.sh(f"kubectl exec tenure-0 -- tenure explain {lease}")
+
+
+def witness_pod(kubelet):
+    def ready():
+        pods = kubelet.pods("app.kubernetes.io/component", "witness")
+        # The first run is that of the init container.
+        return next((pod for pod in pods if pod.ready and not pod.deleted.is_set() and len(pod.runs) > 1), None)
+
+    return wait_for("the witness", ready)
+
+
+@pytest.mark.parametrize("kubelet", [["--controllers=daemonset"]], ids=["daemonset"], indirect=True)
+def test_the_witness_of_a_node_ends_the_lease_of_a_killed_container(plane, kubelet):
+    setup, values, application = blocks("Run witnesses")
+    plane.api.request("POST", "/api/v1/nodes", {"metadata": {"name": NODE, "labels": {"kubernetes.io/os": "linux"}}})
+    install(plane, members=1, agent={}, backup={})
+    plane.sh(setup)
+    write_values(plane, members=1, agent={}, backup={}, **yaml.safe_load(values))
+    spec = yaml.safe_load(application)["spec"]
+    assert spec["volumes"][0]["hostPath"]["path"] in plane.sh(f"{UPGRADE} --wait").split()
+    old = witness_pod(kubelet)
+    inside = f"kubectl exec {old.metadata['name']} --"
+    assert plane.sh(f"{inside} id -u; {inside} stat -c '%u %a' /run/tenure-agent") == "10001\n10001 755\n"
+    assert plane.sh(f"{inside} ss --listening --tcp --udp --no-header") == ""
+    assert "permission denied" in plane.refusal(f"{inside} tenure put greeting hello")
+
+    # The application has another user than the witness, and the login of the agents.
+    spec["securityContext"] = {"runAsUser": 1000, "fsGroup": 1000}
+    spec["volumes"].append({"name": "login", "secret": {"secretName": "tenure-agent"}})
+    spec["containers"][0]["volumeMounts"].append({"name": "login", "mountPath": "/login"})
+    env = {"ENDPOINTS": "tenure.tenure.svc:2379", "CACERT": "/login/ca.crt", "CERT": "/login/tls.crt", "CERT_KEY": "/login/tls.key"}
+    start_holder(plane, spec, [{"name": f"TENURE_{name}", "value": value} for name, value in env.items()])
+    assert f"its process exited on {NODE}." in kill_holder(plane, kubelet)
+
+    # A killed witness leaves its socket behind. The holder that runs by then must find the new one.
+    wait_for("the next holder", lambda: web_leases(plane))
+    old.runs[-1].kill()
+    plane.sh(f"kubectl delete pod {old.metadata['name']}")
+    assert witness_pod(kubelet) is not old
+    assert f"its process exited on {NODE}." in kill_holder(plane, kubelet)
+
+
+def test_the_sidecar_of_the_guide_ends_the_lease_of_a_killed_container(plane, kubelet):
+    # The namespace enforces the level `restricted`.
+    prepare(plane)
+    write_values(plane, members=1, agent={}, backup={}, tls={}, login={}, allowPlainHttp=True)
+    plane.sh(blocks("Install")[2])
+    (pod,) = blocks("In Kubernetes", ROOT / "docs" / "guides" / "crashes.md")
+    start_holder(plane, yaml.safe_load(pod)["spec"], [{"name": "TENURE_ENDPOINTS", "value": "tenure.tenure.svc:2379"}])
+    assert plane.sh("kubectl exec app -- ss --listening --tcp --udp --no-header") == ""
+    assert "its process exited on app." in kill_holder(plane, kubelet)

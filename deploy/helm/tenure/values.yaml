@@ -1,8 +1,8 @@
 # All settings of the chart, with their defaults. docs/operations/kubernetes.md explains how to use them.
 #
-# The chart rejects unknown settings. All pods have a read-only root file system, and meet the Pod Security level `restricted`. The chart
-# has no Ingress or PodMonitor, and does not resize the members' volumes. Members serve probes and metrics on port 2381,
-# without TLS. A disruption budget limits node drains to one member at a time.
+# The chart rejects unknown settings. All pods have a read-only root file system. All but the witnesses meet the Pod Security level
+# `restricted`. The chart has no Ingress or PodMonitor, and does not resize the members' volumes. Members serve probes and metrics on
+# port 2381, without TLS. A disruption budget limits node drains to one member at a time.
 #
 # A new cluster forms when all members run, and only once. After the installation, a hook waits until all are healthy. Helm then creates
 # the ConfigMap NAME-formed, which sets `--initial-cluster-state existing`, and which `helm uninstall` keeps. The chart never replaces a
@@ -198,7 +198,23 @@ agent:
     requests: {cpu: 50m, memory: 128Mi}
     limits: {memory: 1Gi}
 
-# These settings apply to all pods.
+# Runs an agent on each node, which ends the leases of crashed processes at once. It does not need agent.enabled. Its socket is in the
+# node's directory /run/tenure-witness/NAMESPACE/NAME, so the namespace needs the Pod Security level `privileged`. See "Run witnesses" in
+# docs/operations/kubernetes.md.
+witness:
+  enabled: false
+  # Required only with tls.requireClientCertificates. The certificate's user needs no permissions, and need not exist.
+  login:
+    certificateSecret: ""
+  # The networks of your pods. A witness ends the lease of an instance only if its address is in one of them, and its port is closed.
+  checkNetworks: []
+  # If empty, witnesses run on all Linux nodes. They tolerate all taints.
+  nodeSelector: {}
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+    limits: {memory: 256Mi}
+
+# These settings apply to all pods. But witnesses ignore nodeSelector and tolerations.
 clusterDomain: cluster.local
 # Set the IDs to null if your platform assigns them.
 podSecurityContext: {runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001}

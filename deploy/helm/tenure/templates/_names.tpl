@@ -21,6 +21,11 @@ namespace: {{ $.Release.Namespace | quote }}
 labels: {{- include "tenure.labels" (list $ (last .)) | nindent 2 }}
 {{- end }}
 
+{{/* On each node. A witness serves one cluster, so releases do not share the directory. */}}
+{{- define "tenure.witnessDirectory" -}}
+/run/tenure-witness/{{ .Release.Namespace }}/{{ include "tenure.name" . }}
+{{- end }}
+
 {{- define "tenure.scheme" -}}
 {{ if .Values.tls.secret }}https{{ else }}http{{ end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{/* The parts that all pods share. They meet the Pod Security level "restricted". */}}
+{{/* The parts that all pods share. They meet the Pod Security level "restricted", but witness.yaml adds some that do not. */}}
 
 {{/* Takes (list $ COMPONENT). */}}
 {{- define "tenure.podMetadata" -}}

@@ -53,6 +53,9 @@
     {{- fail "set agent.tlsSecret, or set agent.allowPlainHttp to send tokens without encryption" }}
   {{- end }}
 {{- end }}
+{{- if (.Values.witness).enabled }}
+  {{- $_ := set $logins "witness.login" (.Values.witness.login | default dict) }}
+{{- end }}
 
 {{- range $key, $login := $logins }}
   {{- if and $login.certificateSecret (not $.Values.tls.secret) }}
