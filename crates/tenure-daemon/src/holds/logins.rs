@@ -24,8 +24,13 @@ const ANONYMOUS: &str = "anonymous";
 pub(crate) struct Logins {
     /// It has its own connection, so that renewals never wait behind a large response to the agent.
     client: Client,
-    /// By the header `Authorization`, with the time of the last use.
-    known: Mutex<HashMap<Vec<u8>, (Arc<Login>, Instant)>>,
+    /// By the header `Authorization`.
+    known: Mutex<HashMap<Vec<u8>, Known>>,
+}
+
+struct Known {
+    login: Arc<Login>,
+    used_at: Instant,
 }
 
 pub(crate) struct Login {
@@ -43,7 +48,7 @@ impl Logins {
     pub(crate) fn of(&self, headers: &HeaderMap) -> Result<Arc<Login>> {
         let header = headers.get(AUTHORIZATION).map_or(&[][..], |value| value.as_bytes());
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((login, used_at)) = known.get_mut(header) {
+        if let Some(Known { login, used_at }) = known.get_mut(header) {
             *used_at = Instant::now();
             return Ok(Arc::clone(login));
         }
@@ -51,10 +56,10 @@ impl Logins {
             let text = "header Authorization: use `Basic` with a user and a password of the cluster, or `Bearer` with its token";
             Problem::new(StatusCode::UNAUTHORIZED, text)
         })?;
-        let oldest = known.values().map(|(_, used_at)| *used_at).min().filter(|_| known.len() >= LOGINS_MAX);
-        known.retain(|_, (_, used_at)| used_at.elapsed() < IDLE_MAX && Some(*used_at) != oldest);
+        let oldest = known.values().map(|known| known.used_at).min().filter(|_| known.len() >= LOGINS_MAX);
+        known.retain(|_, Known { used_at, .. }| used_at.elapsed() < IDLE_MAX && Some(*used_at) != oldest);
         let login = Arc::new(Login { stream: client.shared_stream(), client });
-        known.insert(header.to_vec(), (Arc::clone(&login), Instant::now()));
+        known.insert(header.to_vec(), Known { login: Arc::clone(&login), used_at: Instant::now() });
         Ok(login)
     }
 }

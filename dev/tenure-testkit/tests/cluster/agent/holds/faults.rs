@@ -23,7 +23,7 @@ impl World {
         let now = Instant::now();
         self.deadlines.retain(|other, deadline| *other != program && *deadline > now);
         assert!(self.deadlines.is_empty(), "{program} has the lock of {:?}", self.deadlines);
-        let token = hold["token"].as_i64().unwrap();
+        let token = hold["token"].as_i64().expect("a number");
         assert!(token >= std::mem::replace(&mut self.last_token, token));
         self.deadlines.insert(program, deadline);
     }
@@ -33,7 +33,7 @@ impl World {
 async fn send(request: Request) -> Option<(Value, Instant)> {
     let sent_at = Instant::now();
     let body = request.try_send().await.ok().filter(|reply| reply.status < 300)?.json();
-    let deadline = sent_at + Duration::from_millis(body["valid_ms"].as_u64().unwrap());
+    let deadline = sent_at + Duration::from_millis(body["valid_ms"].as_u64().expect("a number"));
     (deadline > Instant::now()).then_some((body, deadline))
 }
 
