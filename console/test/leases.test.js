@@ -1,6 +1,7 @@
 // Leases and locks.
 
 import assert from 'node:assert/strict';
+import { hostname } from 'node:os';
 import { test } from 'node:test';
 
 import { api } from './harness/api.js';
@@ -60,6 +61,21 @@ test('a broken lock passes to the next in its queue', async (t) => {
   assert.match(ann.stderr, /ann is on leave/);
   await see(row(page, 'bob'), 'holds');
   await see(page.locator('.timeline'), 'ann');
+});
+
+test('the pages of a lease and its lock say that its process exited, and where', async (t) => {
+  const script = 'echo holding; exec sleep 600';
+  const holder = cluster.spawn('lock', 'run', 'locks/crash', '--ttl', '10m', '--', 'sh', '-c', script);
+  await holder.prints(/holding/);
+  const [{ id }] = await cluster.json('lock', 'who', 'locks/crash');
+  process.kill(holder.pid, 'SIGKILL');
+  const text = `its process exited on ${hostname()}`;
+  const page = await open(t, agent, `lease?id=${id}`);
+  await see(page.locator('.lead'), text);
+  await go(page, 'lock?name=locks/crash');
+  await see(page.locator('.timeline'), text);
+  await go(page, 'events');
+  await see(page.locator('main'), text);
 });
 
 test('a lock is not broken if it has another holder by then', async (t) => {

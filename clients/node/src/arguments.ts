@@ -9,6 +9,8 @@ export function checkOptions(options: object, names: readonly string[]): void {
   }
   for (const [name, value] of Object.entries(options)) {
     if (!names.includes(name)) throw new InvalidArgumentError(`the option ${JSON.stringify(name)} is unknown; use ${names.join(', ')}`);
+    if (name === 'signal' && value && !(value instanceof AbortSignal))
+      throw new InvalidArgumentError('the option signal must be an AbortSignal');
     const isEndless = name === 'timeout' && value === Infinity;
     if (typeof value === 'number' && !Number.isFinite(value) && !isEndless)
       throw new InvalidArgumentError(`the option ${name} is ${value}`);

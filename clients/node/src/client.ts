@@ -8,7 +8,7 @@ import { checkOptions, duration } from './arguments.ts';
 import type { Context, Logger } from './context.ts';
 import { ClosedError, InvalidArgumentError } from './errors.ts';
 import { Follower } from './follower.ts';
-import { lead, type LeadOptions, ownLeadership, type Work } from './leader_loop.ts';
+import { lead, type LeadOptions, type Work } from './leader_loop.ts';
 import { acquire, type Lock, type LockOptions } from './lock.ts';
 import { type RegisterOptions, Registration } from './registration.ts';
 import * as sources from './sources.ts';
@@ -21,23 +21,23 @@ const CLOSE_TIMEOUT = 10_000;
 
 export interface ClientOptions {
   /** `http://HOST:PORT`, `https://HOST:PORT` or `unix:PATH`. The default is `TENURE_AGENT_URL`, or else `http://127.0.0.1:8500`. */
-  agent?: string;
+  agent?: string | undefined;
   /** The agent's `app` token, if it requires one. The default is `TENURE_AGENT_TOKEN`. */
-  agentToken?: string;
-  /** The program's own login, if the cluster uses authentication. Locks, leaders and registrations have its permissions. */
-  login?: { user: string; password: string } | { token: string };
+  agentToken?: string | undefined;
+  /** The program's own login, if the cluster uses authentication. A function is called for each request, so it can renew a token. */
+  login?: { user: string; password: string } | { token: string | (() => string) } | undefined;
   /** For an agent with `https://`, such as `{ ca }`. */
-  tls?: AgentOptions;
+  tls?: AgentOptions | undefined;
   /** The name that lists show for the holder of a lock. The default is `PROGRAM@HOST`. */
-  holder?: string;
+  holder?: string | undefined;
   /** Locks pass on at once if the process dies. Set it only if their work ends with the process, or uses fencing tokens. */
-  releaseOnExit?: boolean;
+  releaseOnExit?: boolean | undefined;
   /** The limit for one request, in milliseconds. It does not limit the wait for a lock. The default is 6,000. */
-  requestTimeout?: number;
+  requestTimeout?: number | undefined;
   /** How long `close` waits for the release of locks, in milliseconds. The default is 10,000. */
-  closeTimeout?: number;
+  closeTimeout?: number | undefined;
   /** The default is `console`. */
-  logger?: Logger;
+  logger?: Logger | undefined;
 }
 
 /** Create one client, and share it. It connects at its first call. */
@@ -52,15 +52,17 @@ export class Client implements AsyncDisposable {
     const agentToken = (options.agentToken ?? process.env.TENURE_AGENT_TOKEN)?.toString().trim();
     const program = basename(process.argv[1] ?? 'node').slice(0, 30);
     if (typeof (options.releaseOnExit ?? false) !== 'boolean') throw new InvalidArgumentError('the option releaseOnExit must be a boolean');
+    const logger = options.logger ?? console;
+    if (typeof logger.warn !== 'function') throw new InvalidArgumentError('the option logger must have the method warn');
     this.#closeTimeout = Math.min(duration('closeTimeout', options.closeTimeout, CLOSE_TIMEOUT), TIMER_MAX);
     this.#context = {
       transport: new Transport(agent, options.tls, agentToken, options.login && authorization(options.login)),
       holder: options.holder ?? `${program}@${hostname()}`.toWellFormed(),
       releaseOnExit: options.releaseOnExit ?? false,
       requestTimeout: duration('requestTimeout', options.requestTimeout, REQUEST_TIMEOUT),
-      logger: options.logger ?? console,
+      logger,
       closing: this.#closing.signal,
-      open: new Map(),
+      open: new Set(),
     };
   }
 
@@ -91,7 +93,7 @@ export class Client implements AsyncDisposable {
   /** Follows the healthy instances of a service that have all these tags. They are sorted by ID. */
   async followService(
     service: string,
-    options: sources.FollowOptions & { tags?: readonly string[] } = {},
+    options: sources.FollowOptions & { tags?: readonly string[] | undefined } = {},
   ): Promise<Follower<readonly sources.Instance[]>> {
     checkOptions(options, ['tags', 'signal']);
     return await Follower.start(this.#context, sources.instances(service, options.tags ?? []), options.signal);
@@ -106,14 +108,16 @@ export class Client implements AsyncDisposable {
   /** Ends all waits, followers and registrations, and aborts the signals of all locks. Locks that are not released in time expire. */
   async close(): Promise<void> {
     this.#closing.abort(new ClosedError('the client is closed'));
-    const all = [...this.#context.open];
-    for (const [, open] of all) open.stop(this.#closing.signal.reason);
-    const others = all.filter(([owner]) => owner !== ownLeadership.getStore()).map(([, open]) => open);
-    const { promise: timeout, resolve } = Promise.withResolvers();
-    const timer = setTimeout(resolve, this.#closeTimeout);
-    await Promise.race([Promise.all(others.map((open) => open.ended)), timeout]);
+    const { open } = this.#context;
+    for (const one of open) one.stop?.(this.#closing.signal.reason);
+    const { promise: timeout, resolve } = Promise.withResolvers<true>();
+    const timer = setTimeout(resolve, this.#closeTimeout, true);
+    // A lock that arrives now adds its release.
+    while (open.size > 0) {
+      if ((await Promise.race([Promise.all(Array.from(open, (one) => one.ended)), timeout])) === true) break;
+    }
     clearTimeout(timer);
-    for (const open of others) open.abandon?.();
+    for (const one of open) one.abandon?.();
     this.#context.transport.closeIdle();
   }
 
@@ -122,11 +126,12 @@ export class Client implements AsyncDisposable {
   }
 }
 
-function authorization(login: NonNullable<ClientOptions['login']>): string {
+function authorization(login: NonNullable<ClientOptions['login']>): () => string {
   const { user, password, token } = login as Record<string, unknown>;
-  if (typeof token === 'string') return `Bearer ${token.trim()}`;
+  if (typeof token === 'function') return () => `Bearer ${String(token()).trim()}`;
+  if (typeof token === 'string') return () => `Bearer ${token.trim()}`;
   if (typeof user === 'string' && typeof password === 'string' && !user.includes(':')) {
-    return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
+    return () => `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
   }
   throw new InvalidArgumentError('the option login needs a token, or a user without a colon and a password');
 }

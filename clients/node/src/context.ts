@@ -15,22 +15,27 @@ export interface Context {
   readonly logger: Logger;
   /** Aborts when the client starts to close. */
   readonly closing: AbortSignal;
-  /** Closing the client waits for these locks, registrations and followers. */
-  readonly open: Map<unknown, Open>;
+  /** Closing the client waits for these locks, requests, registrations and followers. */
+  readonly open: Set<Open>;
 }
 
 export interface Open {
   readonly ended: Promise<unknown>;
   /** Asks it to end. */
-  stop(reason: unknown): void;
+  stop?(reason: unknown): void;
   /** Called if it has not ended within the close timeout. */
   abandon?(): void;
 }
 
-export function keepOpen(context: Context, owner: object, open: Open): void {
-  context.open.set(owner, open);
-  void open.ended.then(() => context.open.delete(owner));
-  if (context.closing.aborted) open.stop(context.closing.reason);
+export function keepOpen(context: Context, open: Open): void {
+  context.open.add(open);
+  void open.ended.then(() => context.open.delete(open));
+  if (context.closing.aborted) open.stop?.(context.closing.reason);
+}
+
+/** For work whose result does not matter here. */
+export function finishBeforeClose(context: Context, work: Promise<unknown>): void {
+  keepOpen(context, { ended: work.catch(() => {}) });
 }
 
 /** Aborts with the caller's signal, or when the client closes. */

@@ -1,7 +1,7 @@
 // Keeps a copy of something that the agent streams, and reconnects when the stream ends.
 
 import { type Context, keepOpen, messageOf, untilClosing, warn } from './context.ts';
-import { TenureError, UnavailableError } from './errors.ts';
+import { ClosedError, TenureError, UnavailableError } from './errors.ts';
 import { Backoff, Deadline } from './time.ts';
 
 export interface Source<T> {
@@ -36,7 +36,7 @@ export class Follower<T> implements AsyncIterable<T>, AsyncDisposable {
     stopping.throwIfAborted();
     const first = follower.#change.promise;
     follower.#ended = follower.#run(AbortSignal.any([stopping, follower.#closing.signal]));
-    keepOpen(context, follower, { ended: follower.#ended, stop: () => {} });
+    keepOpen(context, { ended: follower.#ended });
     await first;
     if (follower.#data === undefined) throw stopping.aborted ? stopping.reason : follower.#problem;
     return follower;
@@ -95,6 +95,7 @@ export class Follower<T> implements AsyncIterable<T>, AsyncDisposable {
         await backoff.wait(signal);
       }
     }
+    if (signal.aborted) this.#problem = new ClosedError(`${this.#source.title} is no longer followed`);
     this.#closing.abort();
     this.#change.resolve();
   }

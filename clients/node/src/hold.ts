@@ -1,7 +1,7 @@
 // A *hold* is the agent's name for a lock or a registration with its lease. This file takes one, renews it, watches it and releases it.
 // The program itself sends each renewal, so the lease expires if the program hangs.
 
-import { type Context, messageOf, warn } from './context.ts';
+import { type Context, finishBeforeClose, messageOf, warn } from './context.ts';
 import { LostError, UnavailableError } from './errors.ts';
 import { Backoff, Deadline, Moment, TIMER_MAX } from './time.ts';
 import type { Request } from './transport.ts';
@@ -10,6 +10,11 @@ import { Witness } from './witness.ts';
 /** Most locks are released before this time, and need no watch. */
 const WATCH_DELAY = 100;
 const WATCH_LENGTH = 60_000;
+
+/** Each watch takes a connection, and those must not run out for renewals. Further holds learn of a loss at their next renewal. */
+const WATCHES_MAX = 64;
+
+let watchCount = 0;
 
 /** The agent's response. */
 export interface Grant {
@@ -50,9 +55,16 @@ export class Hold {
   }
 
   /** One attempt. The result is not at risk. */
-  static async take(context: Context, body: object, timeout: number, signal: AbortSignal): Promise<Hold> {
+  static take(context: Context, body: object, timeout: number, signal: AbortSignal): Promise<Hold> {
+    const taken = Hold.#take(context, body, timeout, signal);
+    finishBeforeClose(context, taken);
+    return taken;
+  }
+
+  static async #take(context: Context, body: object, timeout: number, signal: AbortSignal): Promise<Hold> {
     const sentAt = new Moment();
-    const undo = (late: unknown): void => new Hold(context, late as Grant, sentAt).discard();
+    const release = (late: unknown): Promise<void> => new Hold(context, late as Grant, sentAt).release();
+    const undo = (answer: Promise<unknown>): void => finishBeforeClose(context, answer.then(release));
     const request = { method: 'POST', path: '/api/v1/holds', body, needsLogin: true, timeout, signal, undo };
     const hold = new Hold(context, await context.transport.call<Grant>(request), sentAt);
     try {
@@ -116,7 +128,7 @@ export class Hold {
 
   /** Releases it in the background. */
   discard(): void {
-    this.release().catch(() => {});
+    finishBeforeClose(this.#context, this.release());
   }
 
   async #keepReleasing(): Promise<void> {
@@ -173,6 +185,11 @@ export class Hold {
 
   /** Without this, only the next renewal would notice that the lock was broken. */
   async #watch(): Promise<void> {
+    if (watchCount >= WATCHES_MAX) {
+      this.#watchTimer = setTimeout(() => void this.#watch(), WATCH_LENGTH).unref();
+      return;
+    }
+    watchCount += 1;
     const { signal } = this.#stopped;
     const backoff = new Backoff();
     const timeout = WATCH_LENGTH + this.#context.requestTimeout;
@@ -181,10 +198,11 @@ export class Hold {
         await this.#send({ method: 'GET', timeout, signal }, `?wait=${WATCH_LENGTH}ms`);
         backoff.reset();
       } catch (error) {
-        if (error instanceof LostError) return this.#owner?.lost(error);
+        if (error instanceof LostError) this.#owner?.lost(error);
         await backoff.wait(signal, { ref: false });
       }
     }
+    watchCount -= 1;
   }
 
   #send<T>(request: Partial<Request> & { method: string }, query = ''): Promise<T> {

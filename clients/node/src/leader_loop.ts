@@ -1,7 +1,5 @@
 // Runs a function whenever this process leads.
 
-import { AsyncLocalStorage } from 'node:async_hooks';
-
 import { checkOptions } from './arguments.ts';
 import { type Context, messageOf, untilClosing, warn } from './context.ts';
 import { InvalidArgumentError, LostError, StoreFullError } from './errors.ts';
@@ -10,13 +8,10 @@ import { Backoff } from './time.ts';
 
 export interface LeadOptions extends Pick<LockOptions, 'ttl' | 'value'> {
   /** Ends the loop. If the process leads, its work is told to stop first. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
 }
 
 export type Work = (leadership: Lock) => PromiseLike<unknown>;
-
-/** The lock of the running work. If the work closes the client, that must not wait for this lock. */
-export const ownLeadership = new AsyncLocalStorage<Lock>();
 
 export async function lead(context: Context, name: string, work: Work, options: LeadOptions): Promise<void> {
   checkOptions(options, ['ttl', 'value', 'signal']);
@@ -27,7 +22,7 @@ export async function lead(context: Context, name: string, work: Work, options: 
   while (!signal.aborted) {
     let leadership: Lock;
     try {
-      leadership = await acquire(context, name, { value: context.holder, ...options, signal });
+      leadership = await acquire(context, name, { ttl: options.ttl, value: options.value ?? context.holder, signal });
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof LostError || error instanceof StoreFullError)) throw error;
@@ -49,7 +44,7 @@ async function serveTerm(context: Context, leadership: Lock, work: Work, signal:
   const wasStopped = (): boolean => leadership.signal.aborted && leadership.signal.reason?.reason !== 'released';
   try {
     if (signal.aborted) return true;
-    await ownLeadership.run(leadership, work, leadership);
+    await work(leadership);
     return !wasStopped();
   } catch (error) {
     if (!wasStopped()) throw error;

@@ -16,19 +16,19 @@ const REVIEW_INTERVAL = 500;
 
 export interface LockOptions {
   /** How long the lock outlasts the last renewal, in milliseconds. It does not limit the work. The default is 10,000. */
-  ttl?: number;
+  ttl?: number | undefined;
   /** How long to wait, in milliseconds. With 0, the call takes only a free lock. By default, it waits even through outages. */
-  timeout?: number;
+  timeout?: number | undefined;
   /** Ends the wait. It has no effect once the lock is held. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** Shares the lock with other callers that set this. */
-  shared?: boolean;
+  shared?: boolean | undefined;
   /** Makes the lock a semaphore with this many holders. All callers must use the same number. */
-  permits?: number;
+  permits?: number | undefined;
   /** The semaphore leaves no key when it is idle, and cannot be resized. Use it for many names. */
-  ephemeral?: boolean;
+  ephemeral?: boolean | undefined;
   /** What observers of an election see, such as the holder's address. Only for exclusive locks. */
-  value?: string;
+  value?: string | undefined;
 }
 
 export async function acquire(context: Context, name: string, options: LockOptions): Promise<Lock> {
@@ -92,7 +92,7 @@ export class Lock implements AsyncDisposable {
     this.#end = end.resolve;
     hold.keep({ attempted: (error) => this.#noteAttempt(error), lost: (error) => this.#lose(error.message, error.reason) });
     this.#review();
-    keepOpen(context, this, { ended: end.promise, stop: (reason) => this.stop(reason), abandon: () => this.#abandon() });
+    keepOpen(context, { ended: end.promise, stop: (reason) => this.stop(reason), abandon: () => this.#abandon() });
   }
 
   /** Aborts when the work must stop: the lock is at risk, lost or released, or the client closes. Pass it to your calls. */
@@ -164,7 +164,7 @@ export class Lock implements AsyncDisposable {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.#review(), Math.min(untilRisk > 0 ? untilRisk : left, REVIEW_INTERVAL)).unref();
     if (untilRisk > 0 || this.#stopping.signal.aborted) return;
-    const risk = new AtRiskError(`${this.#title} is at risk, because its renewals get no answer${why}`);
+    const risk = new AtRiskError(`${this.#title} is at risk, because it was not renewed in time${why}`);
     this.stop(risk);
     warn(this.#context, risk.message);
   }

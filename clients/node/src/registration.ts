@@ -15,19 +15,19 @@ const GRACE = 30_000;
 export type Status = 'passing' | 'warning' | 'critical';
 
 export interface RegisterOptions {
-  port?: number;
+  port?: number | undefined;
   /** Where clients reach it. The default is the agent's address, if the agent listens only on this machine. */
-  address?: string;
+  address?: string | undefined;
   /** The default is `HOST-PORT`, so a process that restarts replaces the earlier one. */
-  id?: string;
-  tags?: string[];
-  meta?: Record<string, string>;
+  id?: string | undefined;
+  tags?: string[] | undefined;
+  meta?: Record<string, string> | undefined;
   /** The status until the first report. The default is `passing`. */
-  status?: Status;
+  status?: Status | undefined;
   /** How long the instance stays healthy without a renewal, in milliseconds. The default is 10,000. */
-  ttl?: number;
+  ttl?: number | undefined;
   /** How long it is listed as late after that, in milliseconds. The default is 30,000. */
-  grace?: number;
+  grace?: number | undefined;
 }
 
 /** An instance that is registered again whenever that is needed. It keeps the process alive. */
@@ -50,8 +50,9 @@ export class Registration implements AsyncDisposable {
   private constructor(context: Context, service: string, options: RegisterOptions) {
     checkOptions(options, ['port', 'address', 'id', 'tags', 'meta', 'status', 'ttl', 'grace']);
     const { port, address, tags, meta, status = 'passing' } = options;
+    if (port === 0) throw new InvalidArgumentError('the port must not be 0; register once the server listens, with its real port');
     this.service = checkName(service);
-    this.id = options.id ?? (port === undefined ? hostname() : `${hostname()}-${port}`);
+    this.id = options.id ?? (port ? `${hostname()}-${port}` : hostname());
     this.#context = context;
     this.#report = { status: checkStatus(status) };
     const times = { ttl_ms: duration('ttl', options.ttl, TTL), grace_ms: duration('grace', options.grace, GRACE) };
@@ -68,7 +69,7 @@ export class Registration implements AsyncDisposable {
       registration.#note(error);
     }
     registration.#ended = registration.#run();
-    keepOpen(context, registration, { ended: registration.#ended, stop: () => registration.#stopping.abort() });
+    keepOpen(context, { ended: registration.#ended, stop: () => registration.#stopping.abort() });
     return registration;
   }
 

@@ -6,7 +6,7 @@ import type { Source } from './follower.ts';
 
 export interface FollowOptions {
   /** Closes the follower. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
 }
 
 export interface Instance {

@@ -36,8 +36,8 @@ export interface Request {
   signal?: AbortSignal;
   /** If false, the request does not keep the process alive. */
   ref?: boolean;
-  /** Gets the body of a success that arrives after the request was given up. */
-  undo?: (body: unknown) => void;
+  /** Called if the request is given up. It may still succeed. */
+  undo?: (answer: Promise<unknown>) => void;
 }
 
 export class Transport {
@@ -46,24 +46,22 @@ export class Transport {
   readonly #target: http.RequestOptions;
   readonly #pool: http.Agent;
   readonly #headers: Record<string, string>;
-  readonly #login: Record<string, string>;
+  readonly #login: (() => string) | undefined;
 
-  constructor(address: string, tls: https.AgentOptions | undefined, token: string | undefined, authorization: string | undefined) {
+  constructor(address: string, tls: https.AgentOptions | undefined, token: string | undefined, login: (() => string) | undefined) {
     const url = URL.parse(address);
     const isSocket = url?.protocol === 'unix:';
     if (!url || !(isSocket || (/^https?:$/.test(url.protocol) && url.href === `${url.origin}/`))) {
       throw new errors.InvalidArgumentError('the agent must be http://HOST:PORT, https://HOST:PORT or unix:PATH');
     }
     if (tls && url.protocol !== 'https:') throw new errors.InvalidArgumentError('the option tls needs an agent with https://');
-    if (/[^ -~]/.test(`${token}${authorization}`))
-      throw new errors.InvalidArgumentError('a token must consist of visible ASCII characters');
     const protocol = url.protocol === 'https:' ? https : http;
     this.#url = address;
     this.#send = protocol.request;
     this.#pool = new protocol.Agent({ ...tls, keepAlive: true, timeout: IDLE_MAX });
     this.#target = isSocket ? { socketPath: address.slice('unix:'.length) } : { host: url.hostname.replace(/^\[|]$/g, ''), port: url.port };
-    this.#headers = token ? { 'tenure-token': token } : {};
-    this.#login = authorization ? { authorization } : {};
+    this.#headers = token ? { 'tenure-token': checkToken(token) } : {};
+    this.#login = login;
   }
 
   /** Returns the JSON of the response. */
@@ -109,7 +107,8 @@ export class Transport {
   async #exchange<T>(request: Request, headers: object, read: (response: http.IncomingMessage) => Promise<T>): Promise<T> {
     const { method, path, body, timeout, signal, undo } = request;
     signal?.throwIfAborted();
-    const all = { ...this.#headers, ...(request.needsLogin && this.#login), ...headers };
+    const login = request.needsLogin && this.#login && { authorization: checkToken(this.#login()) };
+    const all = { ...this.#headers, ...login, ...headers };
     const json = body && JSON.stringify(body);
     const sent = this.#send({ ...this.#target, agent: this.#pool, method, path, headers: all }).end(json);
     if (request.ref === false) sent.once('socket', (socket) => socket.unref());
@@ -124,7 +123,7 @@ export class Transport {
       // The response may be on its way. So only the sending side is closed, which also makes the agent stop.
       sent.socket.unref().end();
       sent.setTimeout(IDLE_MAX, () => sent.destroy());
-      answer.then(undo, () => {});
+      undo(answer);
     };
     const abort = (): void => giveUp(signal?.reason);
     const expire = (): void =>
@@ -168,6 +167,11 @@ export class Transport {
     const Kind = isPassing ? errors.UnavailableError : errors.TenureError;
     return new Kind(`cannot reach the agent at ${this.#url}: ${message || code}`, { cause: error });
   }
+}
+
+function checkToken(token: string): string {
+  if (/[^ -~]/.test(token)) throw new errors.InvalidArgumentError('a token must consist of visible ASCII characters');
+  return token;
 }
 
 /** Unlike `readline`, this does not split at U+2028, which JSON can contain. */

@@ -36,6 +36,15 @@ test('a program has only the permissions of its own user', async () => {
   }
 });
 
+test('a function can renew the token of a login', async () => {
+  const body = JSON.stringify({ name: login.user, password: login.password });
+  let token = 'old';
+  await using client = agent.client({ ...access, login: { token: () => token } });
+  await assert.rejects(client.lock('shop'), PermissionError);
+  ({ token } = await (await fetch(`http://${server.address}/v3/auth/authenticate`, { method: 'POST', body })).json());
+  await using _lock = await client.lock('shop', { ttl: HOUR });
+});
+
 test('a call with missing access fails instead of waiting', async () => {
   for (const [change, message] of [
     [{ login: undefined }, /login of the caller/],

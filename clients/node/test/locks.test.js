@@ -160,12 +160,21 @@ test('a leader loop campaigns again after a loss, and ends when its work does', 
   await server.waitForClaims('leader', 0);
 });
 
-test('closing waits for releases, but not for the work that closes', async () => {
+test('closing waits for releases, also if the work of a leader has started it', async () => {
   const client = agent.client({ closeTimeout: HOUR });
   const lock = await client.lock('close', { ttl });
   lock.signal.addEventListener('abort', () => setImmediate(() => lock.release()));
   const waiting = assert.rejects(client.lock('close', { ttl }), ClosedError);
-  await client.lead('closer', () => client.close(), { ttl });
+  const steps = [];
+  let closed;
+  const work = async () => {
+    closed = client.close().then(() => steps.push('closed'));
+    await sleep(200);
+    steps.push('worked');
+  };
+  await client.lead('closer', work, { ttl });
+  await closed;
+  assert.deepEqual(steps, ['worked', 'closed']);
   await waiting;
   assert.ok(lock.signal.reason instanceof ClosedError);
   await assert.rejects(client.lock('close'), ClosedError);
@@ -173,10 +182,44 @@ test('closing waits for releases, but not for the work that closes', async () =>
   await server.waitForClaims('closer', 0);
 });
 
+test('closing releases a lock whose response is on its way', async () => {
+  const program = agent.program(`
+    import { readSync } from 'node:fs';
+    const client = new Client({ requestTimeout: ${ttl}, closeTimeout: ${ttl} });
+    await (await client.lock('connects')).release();
+    client.lock('on-its-way', { ttl: ${ttl} }).catch(() => {});
+    await new Promise((done) => process.nextTick(done));
+    readSync(0, Buffer.alloc(1));
+    await client.close();
+    process.exit();`);
+  await server.waitForClaims('on-its-way', 1);
+  program.stdin.end('x');
+  await program.ended;
+  await server.waitForClaims('on-its-way', 0);
+});
+
+test('many locks take few connections', async () => {
+  const own = await Agent.start(server);
+  await using client = own.client();
+  for (let count = 0; count < 100; count += 1) await client.lock(`many/${count}`, { ttl });
+  const waitCount = async () =>
+    Number((await (await fetch(`${own.url}/metrics?problems=false`)).text()).match(/^tenure_agent_waiting_requests (\d+)/m)[1]);
+  await eventually(async () => (await waitCount()) > 50);
+  await sleep(200);
+  assert.ok((await waitCount()) <= 64);
+});
+
 test('wrong arguments are refused, also those that redlock takes', async () => {
   await using client = agent.client();
   const wrong = [[['a']], [''], ['a', 5000], ['a', { duration: 5000 }], ['a', { ttl: 30 }], ['a', { ttl: '30s' }], ['a', { ttl: NaN }]];
-  for (const call of [...wrong, ['a', { timeout: -1 }], ['a', { permits: 0 }], ['a', { permits: Infinity }], ['a', { shared: 'yes' }]]) {
+  for (const call of [
+    ...wrong,
+    ['a', { timeout: -1 }],
+    ['a', { permits: 0 }],
+    ['a', { permits: Infinity }],
+    ['a', { shared: 'yes' }],
+    ['a', { signal: new AbortController() }],
+  ]) {
     await assert.rejects(client.lock(...call), InvalidArgumentError, JSON.stringify(call));
   }
   for (const options of [
@@ -185,6 +228,7 @@ test('wrong arguments are refused, also those that redlock takes', async () => {
     { agentToken: 'a\nb' },
     { login: { user: 'a' } },
     { url: '' },
+    { logger: false },
   ]) {
     assert.throws(() => agent.client(options), InvalidArgumentError, JSON.stringify(options));
   }

@@ -45,6 +45,9 @@ test('the examples of the guide compile and run with the packed package', async 
 
 test('it installs from a clone, and works with require', async () => {
   const project = await install('legacy', '--install-links', clone('clone'));
-  const code = "new (require('tenure-client').Client)().lock('a').then((lock) => console.log(lock.name))";
-  assert.equal((await run(process.execPath, ['--input-type=commonjs', '--eval', code], project)).stdout, 'a\n');
+  const code = "new (require('tenure-client').Client)().lock('a', { shared: true }).then((lock) => console.log(lock.name))";
+  // The second way is that of Jest.
+  for (const flag of ['--require-module', '--no-require-module']) {
+    assert.equal((await run(process.execPath, [flag, '--input-type=commonjs', '--eval', code], project)).stdout, 'a\n');
+  }
 });

@@ -71,7 +71,15 @@ test('registrations and followers go on after the agent was away', async () => {
 
 test('wrong registrations are refused', async () => {
   await using client = agent.client();
-  for (const options of [{ port: '80' }, { port: 70_000 }, { address: '::' }, { id: 'a/b' }, { status: 'up' }, { meta: { a: 1 } }]) {
+  for (const options of [
+    { port: '80' },
+    { port: 0 },
+    { port: 70_000 },
+    { address: '::' },
+    { id: 'a/b' },
+    { status: 'up' },
+    { meta: { a: 1 } },
+  ]) {
     await assert.rejects(client.register('web', options), InvalidArgumentError, JSON.stringify(options));
   }
 });

@@ -81,7 +81,7 @@ impl Problem {
     pub(super) fn of_login(reason: Option<Reason>, error: &str) -> Option<Problem> {
         let hint = match reason? {
             Reason::PermissionDenied => "grant the permission with `tenure role allow`",
-            Reason::LoginRequired | Reason::InvalidToken | Reason::LoginFailed => {
+            Reason::LoginRequired | Reason::InvalidToken | Reason::OldToken | Reason::LoginFailed => {
                 "check the agent's --user and --password"
             }
             _ => return None,
@@ -222,5 +222,11 @@ mod tests {
         let problem =
             Problem::from(ClientError::Server { code: Code::ResourceExhausted, message: message.into() });
         assert_eq!(problem.status, StatusCode::PAYLOAD_TOO_LARGE);
+    }
+
+    #[test]
+    fn a_caller_with_an_old_token_must_log_in_again() {
+        let problem = Problem::of_login(Some(Reason::OldToken), "revision of auth store is old");
+        assert_eq!(problem.map(|problem| problem.of_caller().status), Some(StatusCode::UNAUTHORIZED));
     }
 }

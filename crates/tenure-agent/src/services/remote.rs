@@ -59,7 +59,7 @@ async fn rival(client: &Client, name: &InstanceName, key: &KeyValue) -> Result<O
     Ok(Some(Rival { is_healthy, is_stand_in }))
 }
 
-/// Stores the health in the instance's key. Returns false if the key has changed since it was read.
+/// Stores the health in the instance's key. Returns false if the key has changed since it was read, or had to be deleted.
 pub async fn report(
     client: &Client,
     name: &InstanceName,
@@ -78,6 +78,8 @@ pub async fn report(
         Err(error) if must_withdraw && !error.is_transient() => {
             swap(client, key, Delete::key(key.key.clone())).await.map(|_| false)
         }
+        // The instance keeps its old health, and must still be renewed.
+        Err(error) if !error.is_transient() => Ok(true),
         swapped => swapped,
     }
 }

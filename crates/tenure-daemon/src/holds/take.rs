@@ -9,7 +9,7 @@ use tenure_client::{
     leases::{NewLease, random_secret},
     witness::{Proof, ReleaseToken},
 };
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Code;
 
 use super::{Hold, Subject, id::lease_of, loss::end_of};
@@ -63,7 +63,7 @@ impl<'a> Taker<'a> {
         if let Some(taken) = self.lock_if_free(&request).await? {
             return Ok(taken);
         }
-        let _waiting = self.agent.start_waiting()?;
+        let _waiting = self.start_waiting()?;
         let LockRequest { name, kind, holder, releases_on_exit } = request;
         let session =
             self.granter(releases_on_exit).session(holder).ttl(self.ttl).holder_only().open().await?;
@@ -81,8 +81,8 @@ impl<'a> Taker<'a> {
         match acquired {
             Ok(lock) => Ok(self.hand_over(&session, Subject::Lock { name, token: lock.token() }, "")),
             Err(LockError::Lost(loss)) => Err(self.lost_while_waiting(&session, loss).await),
-            Err(error @ (LockError::Held | LockError::TimedOut(_))) => {
-                Err(held(session.lock_wait().unwrap_or_else(|| error.to_string())))
+            Err(LockError::Held | LockError::TimedOut(_)) => {
+                Err(held(session.lock_wait().unwrap_or_else(|| LockError::Held.to_string())))
             }
             Err(LockError::Client(error)) => Err(error.into()),
             Err(error) => Err(Problem::invalid(error)),
@@ -122,7 +122,7 @@ impl<'a> Taker<'a> {
     }
 
     pub(crate) async fn instance(&self, request: InstanceRequest) -> Result<Taken> {
-        let _waiting = self.agent.start_waiting()?;
+        let _waiting = self.start_waiting()?;
         let InstanceRequest { name, value, grace } = request;
         let address = value.record.port.map(|port| endpoint(&value.record.address, port));
         let options = self.granter(address.is_some()).session(name.to_string());
@@ -139,6 +139,10 @@ impl<'a> Taker<'a> {
             loss = session.lost() => loss,
         };
         Err(self.lost_while_waiting(&session, loss).await)
+    }
+
+    fn start_waiting(&self) -> Result<Option<OwnedSemaphorePermit>> {
+        (self.wait != Some(Duration::ZERO)).then(|| self.agent.start_waiting()).transpose()
     }
 
     /// A client that grants one new lease.

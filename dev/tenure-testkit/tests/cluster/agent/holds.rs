@@ -61,7 +61,7 @@ fn programs_and_libraries_share_one_queue() {
         let agent = cluster.agent("a").await;
         let first = take(&agent, json!({"lock": "a", "ttl": "1h"})).await;
         request(&agent, json!({"lock": "a", "wait": "0s"})).send().await.fails(409, r#""reason":"held""#);
-        request(&agent, json!({"lock": "a", "wait_ms": 300})).send().await.fails(409, "waited 300ms");
+        request(&agent, json!({"lock": "a", "wait_ms": 300})).send().await.fails(409, "held by someone else");
         wait_for_length(&cluster, 1).await;
 
         let session = cluster.client("library").session("library").open().await.unwrap();

@@ -84,12 +84,13 @@ fn a_failing_program_replaces_no_healthy_one() {
 }
 
 #[test]
-fn a_full_store_does_not_keep_a_failing_instance_healthy() {
+fn a_full_store_renews_a_passing_instance_and_removes_a_failing_one() {
     simulate(async || {
         let cluster = TestCluster::start_with(1, &[SMALL_QUOTA]).await;
         let agent = cluster.agent("a").await;
         let hold = take(&agent, json!({"service": "web", "ttl": "1h"})).await;
         cluster.fill_store().await;
+        agent.put(&path(&hold), json!({"status": "passing", "output": "12 connections"})).await.ok();
         assert_lost(agent.put(&path(&hold), json!({"status": "critical"})).await, "broken");
         eventually("the instance is gone", async || instances(&cluster).await == json!([])).await;
     });
