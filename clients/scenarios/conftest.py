@@ -16,7 +16,7 @@ from applications import Application
 from cluster import members
 from drivers import Driver
 from ports import free_address
-from processes import Processes
+from processes import Process, Processes
 from proxy import Proxy
 from servers import Servers
 
@@ -148,14 +148,19 @@ def servers(processes: Processes, program: Path) -> Servers:
 def start(pytestconfig: pytest.Config, servers: Servers, own_processes: Processes) -> Iterator[Start]:
     """Starts a driver, by default with the addresses of all members. It must exit cleanly after the test."""
     drivers: list[Driver] = []
+    agents: dict[Driver, Process] = {}
 
     def start(language: str, *flags: str, endpoints: Sequence[str] = (), wrapper: Sequence[str] = ()) -> Driver:
         command = [*wrapper, *shlex.split(_commands(pytestconfig)[language])]
         addresses = ",".join(endpoints or servers.addresses)
         command += ["--endpoints", addresses, *flags]
-        if language in THROUGH_AGENT:
-            command += ["--agent", _start_agent(own_processes, addresses)]
-        drivers.append(Driver(f"{language}-{len(drivers)}", command))
+        # The agents of crashed drivers would pile up, and take CPU time.
+        for driver in [driver for driver in agents if driver.has_crashed]:
+            agents.pop(driver).kill()
+        agent, url = _start_agent(own_processes, addresses) if language in THROUGH_AGENT else (None, "")
+        drivers.append(Driver(f"{language}-{len(drivers)}", [*command, "--agent", url] if agent else command))
+        if agent:
+            agents[drivers[-1]] = agent
         return drivers[-1]
 
     yield start
@@ -166,14 +171,14 @@ def start(pytestconfig: pytest.Config, servers: Servers, own_processes: Processe
             driver.finish()
 
 
-def _start_agent(processes: Processes, endpoints: str) -> str:
+def _start_agent(processes: Processes, endpoints: str) -> tuple[Process, str]:
     """Each driver has its own, so that the faults of its endpoints affect no other driver."""
     address = free_address()
     node = address.replace(":", "-")
     flags = f"--state-dir={node}", f"--node={node}", f"--listen={address}", "--dns=off"
     agent = processes.start("agent", "tenure", "agent", f"--endpoints={endpoints}", *flags)
     agent.wait_for("the agent to listen", lambda: "is listening" in agent.stderr.read_text())
-    return f"http://{address}"
+    return agent, f"http://{address}"
 
 
 @pytest.fixture

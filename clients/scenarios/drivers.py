@@ -26,7 +26,7 @@ class Driver:
         self._events: list[Event] = []
         self._changed = threading.Condition()
         self._calling = threading.Lock()
-        self._has_ended = self._has_crashed = False
+        self._has_ended = self.has_crashed = False
         self._reply_count = 0
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
@@ -96,7 +96,7 @@ class Driver:
             self._child.send_signal(signal.SIGCONT)
 
     def crash(self) -> None:
-        self._has_crashed = True
+        self.has_crashed = True
         self._child.kill()
         self._child.wait()
         self._reader.join()
@@ -105,7 +105,7 @@ class Driver:
         """Ends the input. The exit code also tells whether Go's race detector has found something."""
         assert self._child.stdin
         self._child.stdin.close()
-        if self._has_crashed:
+        if self.has_crashed:
             return
         assert self._child.wait(DEADLINE_SECONDS) == 0, f"{self} exited with {self._child.returncode}"
 

@@ -99,7 +99,7 @@ export class Client implements AsyncDisposable {
     return await Follower.start(this.#context, sources.instances(service, options.tags ?? []), options.signal);
   }
 
-  /** Follows the items of a configuration set, with its overrides. `T` is not checked. Integers beyond 2^53 are of the type `bigint`. */
+  /** Follows the items of a configuration set, with its overrides. `T` is not checked. Integers that are not safe have the type `bigint`. */
   async followConfig<T = Record<string, unknown>>(set: string, options: sources.FollowOptions = {}): Promise<Follower<T>> {
     checkOptions(options, ['signal']);
     return await Follower.start(this.#context, sources.config<T>(set), options.signal);

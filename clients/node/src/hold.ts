@@ -3,7 +3,7 @@
 
 import { type Context, finishBeforeClose, messageOf, warn } from './context.ts';
 import { LostError, UnavailableError } from './errors.ts';
-import { Backoff, Deadline, Moment, TIMER_MAX } from './time.ts';
+import { Backoff, Deadline, now, TIMER_MAX } from './time.ts';
 import type { Request } from './transport.ts';
 import { Witness } from './witness.ts';
 
@@ -48,7 +48,7 @@ export class Hold {
   #renewalTimer: NodeJS.Timeout | undefined;
   #isRenewalDue = false;
 
-  private constructor(context: Context, grant: Grant, sentAt: Moment) {
+  private constructor(context: Context, grant: Grant, sentAt: number) {
     this.#context = context;
     this.grant = grant;
     this.#deadline = new Deadline(grant.valid_ms, sentAt);
@@ -62,7 +62,7 @@ export class Hold {
   }
 
   static async #take(context: Context, body: object, timeout: number, signal: AbortSignal): Promise<Hold> {
-    const sentAt = new Moment();
+    const sentAt = now();
     const release = (late: unknown): Promise<void> => new Hold(context, late as Grant, sentAt).release();
     const undo = (answer: Promise<unknown>): void => finishBeforeClose(context, answer.then(release));
     const request = { method: 'POST', path: '/api/v1/holds', body, needsLogin: true, timeout, signal, undo };
@@ -178,7 +178,7 @@ export class Hold {
   }
 
   async #sendRenewal(request: Partial<Request>): Promise<Deadline> {
-    const sentAt = new Moment();
+    const sentAt = now();
     const { valid_ms } = await this.#send<Pick<Grant, 'valid_ms'>>({ method: 'PUT', ...request });
     return new Deadline(valid_ms, sentAt);
   }

@@ -12,27 +12,33 @@ const UPTIME_STEP = 1000;
 const PAUSE_MIN = 50;
 const PAUSE_MAX = 1000;
 
-/** A point in time. `performance.now` is exact, but only the uptime goes on while the machine is suspended. */
-export class Moment {
-  readonly #exact = performance.now();
-  readonly #uptime = uptime();
+const bootOffset = uptime() * 1000 - performance.now();
+let wallOffset = Date.now() - performance.now();
+let suspended = 0;
 
-  get elapsed(): number {
-    return Math.max(performance.now() - this.#exact, (uptime() - this.#uptime) * 1000 - UPTIME_STEP);
+/**
+ * Like `performance.now`, but it goes on while the machine is suspended, as the uptime does. That is slow to read, so it is read only after
+ * the wall clock has jumped.
+ */
+export function now(): number {
+  const awake = performance.now();
+  if (Math.abs(Date.now() - awake - wallOffset) > UPTIME_STEP) {
+    wallOffset = Date.now() - awake;
+    const measured = uptime() * 1000 - awake - bootOffset;
+    if (measured > suspended + UPTIME_STEP) suspended = measured;
   }
+  return awake + suspended;
 }
 
 export class Deadline {
-  readonly #start: Moment;
-  readonly #length: number;
+  readonly #end: number;
 
-  constructor(length: number, start = new Moment()) {
-    this.#start = start;
-    this.#length = length;
+  constructor(length: number, start = now()) {
+    this.#end = start + length;
   }
 
   get remaining(): number {
-    return Math.max(0, this.#length - this.#start.elapsed);
+    return Math.max(0, this.#end - now());
   }
 }
 

@@ -2,7 +2,6 @@
 
 import http from 'node:http';
 import https from 'node:https';
-import { text } from 'node:stream/consumers';
 
 import * as errors from './errors.ts';
 import { TIMER_MAX } from './time.ts';
@@ -167,6 +166,13 @@ export class Transport {
     const Kind = isPassing ? errors.UnavailableError : errors.TenureError;
     return new Kind(`cannot reach the agent at ${this.#url}: ${message || code}`, { cause: error });
   }
+}
+
+/** The function with this name in `node:stream/consumers` takes more CPU time. */
+function text(response: http.IncomingMessage): Promise<string> {
+  let body = '';
+  response.setEncoding('utf8').on('data', (chunk) => (body += chunk));
+  return new Promise((resolve, reject) => response.on('end', () => resolve(body)).on('error', reject));
 }
 
 function checkToken(token: string): string {
