@@ -2,6 +2,7 @@
 //! memory and connections.
 
 pub(crate) mod certificate;
+pub(crate) mod logins;
 pub(crate) mod metrics;
 
 use std::{
@@ -25,14 +26,13 @@ use super::{
         catalog::Catalog, changes::Changes, leader_poll::LeaderPoll, problems::Problems, removals::Removals,
         sessions::Sessions, sets::Sets,
     },
-    holds::logins::Logins,
     local::{Local, host_name},
     nodes::Nodes,
     problem::{Problem, Result},
     settings::{Settings, StartError},
 };
 use crate::{
-    context::{certificate::Certificate, metrics::Metrics},
+    context::{certificate::Certificate, logins::Logins, metrics::Metrics},
     copies::servers::Servers,
     settings::{state_dir::StateDir, tokens::Tokens},
 };

@@ -5,7 +5,6 @@
 //! needed, so any agent can serve it, also after a restart.
 
 mod id;
-pub(crate) mod logins;
 mod loss;
 pub(crate) mod take;
 
@@ -16,8 +15,7 @@ use tenure_agent::services::{Outcome, instance::InstanceName, lease::DEREGISTERE
 use tenure_client::{Client, Deadline, Get, LeaseId, claim_key, leases::State, mvccpb::KeyValue};
 use tokio::sync::Notify;
 
-use self::logins::Login;
-use crate::problem::Result;
+use crate::{context::logins::Login, problem::Result};
 
 /// The fraction of the TTL after which the program needs the answer to a renewal.
 const RENEWALS_PER_TTL: u32 = 3;

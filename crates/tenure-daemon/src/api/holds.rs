@@ -14,10 +14,10 @@ use tenure_client::{
 use tokio::time::{Instant, timeout};
 
 use crate::{
+    context::logins::Login,
     fields::Fields,
     holds::{
         Hold, Subject,
-        logins::Login,
         take::{InstanceRequest, Kind, LockRequest, Taken, Taker},
     },
     http::{

@@ -36,7 +36,7 @@ struct Known {
 pub(crate) struct Login {
     pub(crate) client: Client,
     /// The watches of all its holds share it.
-    pub(super) stream: SharedStream,
+    pub(crate) stream: SharedStream,
 }
 
 impl Logins {
