@@ -81,7 +81,7 @@ test('a blocked event loop loses the lock, and learns that before any timer', as
 test('a hung agent first puts the lock at risk, and its late answer does not bring it back', async () => {
   const own = await Agent.start(server);
   await using client = own.client();
-  const lock = await client.lock('hung', { ttl: 3000 });
+  const lock = await client.lock('hung', { ttl: 9000 });
   own.child.kill('SIGSTOP');
   await using other = agent.client();
   await using _next = await other.lock('hung', { ttl });

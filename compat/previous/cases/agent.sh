@@ -138,5 +138,10 @@ api DELETE '/api/v1/sessions?user=nobody'
 api DELETE /api/v1/sessions/00000000000000000000000000000001 # fails
 api POST /api/v1/sessions '{"user":"alice","data":{"cart":1},"idle":"1h"}'
 api GET /api/v1/session/check # fails
+api POST /api/v1/holds '{"lock":"leaders/a","value":"me","ttl":"2m"}' >hold.json # new
+api GET '/api/v1/leader?name=leaders/a' # new
+api GET "/api/v1/holds/$(jq -r .hold hold.json)" # new
+api PUT "/api/v1/holds/$(jq -r .hold hold.json)" # new
+api DELETE "/api/v1/holds/$(jq -r .hold hold.json)" # new
 api PUT /v1/agent/reload
 api PUT /v1/agent/leave
