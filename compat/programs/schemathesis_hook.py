@@ -47,19 +47,24 @@ def confine(value: Any, target: str) -> Any:
 
 def before_call(context: Any, case: Any, kwargs: Any) -> None:
     case.body = confine(case.body, os.environ["CHECK_TARGET"])
-    if case.query and "index" in case.query:
+    if case.query and ("index" in case.query or "hold" in case.path_parameters):
         case.query["wait"] = "10ms"
+    if case.path == "/api/v1/holds" and isinstance(case.body, dict):
+        case.body["wait"] = "0s"
     if next(_gets_real_names):
         use_real_names(case)
 
 
 def use_real_names(case: Any) -> None:
-    """Generated tokens and names of checks and sessions are always unknown, so the agent would not read the rest of the request."""
+    """Generated tokens and names of checks, holds and sessions are always unknown, so the agent would not read the rest of the request."""
     agent = os.environ["AGENT_URL"]
     if re.fullmatch(r"/api/v1/namespaces/\{namespace\}/session(/.*)?", case.path):
         case.path_parameters["namespace"] = "shop"
         token = requests.post(f"{agent}/api/v1/namespaces/shop/sessions", json={"user": "alice"}, timeout=60).json()["token"]
         case.headers["Authorization"] = f"Bearer {token}"
+    elif "hold" in case.path_parameters:
+        hold = requests.post(f"{agent}/api/v1/holds", json={"service": "held", "wait": "0s"}, timeout=60).json()
+        case.path_parameters["hold"] = hold["hold"]
     elif "check" in case.path_parameters:
         instance: dict[str, Any] = {"Name": "reporter", "Check": {"TTL": "10m"}}
         requests.put(f"{agent}/v1/agent/service/register", json=instance, timeout=60).raise_for_status()

@@ -68,6 +68,7 @@ def test_no_request_gets_status_500(processes, tenure):
         "/v1/agent/check/update/{*check}",
         "/api/v1/namespaces/{namespace}/session/rotate",
         "/api/v1/config/{app}",
+        "/api/v1/holds/{hold}",
         "/v1/session/renew/{session}",
     ):
         assert any(f'"{route}"' in line and '"200"' in line for line in metrics.splitlines()), f"{route} never succeeded"
