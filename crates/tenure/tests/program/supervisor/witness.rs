@@ -57,7 +57,7 @@ fn a_supervisor_ends_the_lease_if_the_command_dies_before_tenure() {
 
 #[test]
 fn a_supervisor_needs_no_login_to_end_a_reserved_lease() {
-    let server = Server::start_open(&[]);
+    let server = Server::start();
     server.add_users(&["a"]);
     let script = "echo $$; exec sleep 600";
     let mut holder =
