@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from conftest import THROUGH_AGENT
 from waiting import wait_for
 
 
@@ -211,10 +212,10 @@ def test_a_lock_does_not_wait_for_one_with_a_longer_name(start, language, name):
 @pytest.mark.through_agent
 def test_data_below_the_name_of_a_lock_is_no_claim(servers, start, language, name):
     holder, waiter = start(language), start(language)
-    holder.open()
+    session = holder.open()
     waiter.open()
     servers.put(f"{name}/17", "paid")
-    servers.put(f"{name}/18", "reserved", servers.hold(f"{name}-other"))
+    servers.put(f"{name}/18", "reserved", servers.hold(f"{name}-other") if language in THROUGH_AGENT else session)
     holder.call("lock", name=name, timeout_ms=0)
     servers.put(f"{name}/19", "paid")
     assert waiter.fails("lock", name=name, timeout_ms=0) == "timeout"

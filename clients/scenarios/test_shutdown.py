@@ -70,9 +70,10 @@ def test_closing_does_not_hand_over_a_lock_that_another_thread_holds(servers, st
     """A client in Rust has no call to close it. Its locks last as long as their owners keep them."""
     holders = [start(each, "--close-timeout-ms", "200") for each in languages if each != "rust"]
     for holder in holders:
-        holder.open()
+        session = holder.open()
         holder.call("enqueue", name=f"{name}-{holder}")
         holder.expect("locked")
+        servers.wait_for_queue(f"{name}-{holder}", [session])
         [lease] = servers.queue(f"{name}-{holder}")
         holder.call("shutdown")
         assert servers.queue(f"{name}-{holder}") == [lease], holder

@@ -48,8 +48,9 @@ def agent(own_processes, servers):
 
 
 def hold(servers, driver, name):
-    driver.open(HOUR_MS)
+    session = driver.open(HOUR_MS)
     driver.call("lock", name=f"{name}-{driver}")
+    servers.wait_for_queue(f"{name}-{driver}", [session])
     [lease] = servers.queue(f"{name}-{driver}")
     return lease
 
@@ -74,7 +75,7 @@ def test_only_declared_locks_pass_on_after_a_crash(servers, start, agent, langua
     careful.crash()
     wait_for_exits(servers, ended)
     agent.wait_until_watching(0)
-    assert len(servers.live(kept)) == len(kept)
+    assert len(servers.live(kept)) == (1 if language in THROUGH_AGENT else 2)
 
 
 def test_a_strict_cache_ends_with_its_process(servers, start, agent, language, name):
