@@ -168,6 +168,19 @@ def test_locust(client, start):
     stop(client, process)
 
 
+def test_the_client_never_takes_the_lock_of_logging(server):
+    code = """
+import logging, sys, tenure
+client = tenure.Client(sys.argv[1], timeout=60)
+client.put("a", "1")
+# This empties the caches of all loggers, as Locust does before it forks.
+logging.getLogger().setLevel(logging.INFO)
+with logging._lock, client.lock("orders", ttl=60) as lock:
+    lock.put("a", "2")
+"""
+    python(code, *server.addresses)
+
+
 def test_frozen_time_stops_neither_renewals_nor_timeouts(client, server):
     code = """
 import sys, freezegun, tenure

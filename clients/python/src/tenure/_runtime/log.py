@@ -12,9 +12,6 @@ from collections import deque
 from .loop import Loop
 
 LOGGER = logging.getLogger("tenure")
-# At the level DEBUG, hpack logs all headers, and so the tokens of logins.
-if logging.getLogger("hpack").level == logging.NOTSET:
-    logging.getLogger("hpack").setLevel(logging.INFO)
 
 # If the handlers fall further behind, new records are dropped.
 BACKLOG_MAX = 1000
@@ -24,10 +21,7 @@ _BACKLOGS: weakref.WeakKeyDictionary[Loop, deque[_Record]] = weakref.WeakKeyDict
 
 
 def log(level: int, message: str, *arguments: object) -> None:
-    try:
-        loop = asyncio.get_running_loop()
-    except RuntimeError:
-        loop = None
+    loop = asyncio._get_running_loop()
     if not isinstance(loop, Loop):
         LOGGER.log(level, message, *arguments)
         return
@@ -58,3 +52,18 @@ def _launch(loop: Loop) -> None:
             del _BACKLOGS[loop]
 
     loop.call_soon(loop.insist, loop.launch, write)
+
+
+def _silence_in_loops(logger: logging.Logger) -> None:
+    """Even the check of a level can take the lock of `logging`. Under gevent, a fork at that moment hangs the child."""
+    is_enabled_for = logger.isEnabledFor
+
+    def outside_of_loops(level: int) -> bool:
+        return not isinstance(asyncio._get_running_loop(), Loop) and is_enabled_for(level)
+
+    logger.isEnabledFor = outside_of_loops  # type: ignore[method-assign]
+
+
+# These would also log all headers, and so the tokens of logins.
+_silence_in_loops(logging.getLogger("hpack.hpack"))
+_silence_in_loops(logging.getLogger("hpack.table"))

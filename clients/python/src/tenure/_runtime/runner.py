@@ -66,7 +66,8 @@ class Runner:
         if "handle" in context and isinstance(error := context.get("exception"), MemoryError):
             self._fail(error)
         else:
-            loop.default_exception_handler(context)
+            # The loop must not take the locks of `logging`.
+            self.loop.insist(self.loop.launch, lambda: loop.default_exception_handler(context))
 
     def _fail(self, error: BaseException) -> None:
         """Ends the client without releasing anything, because its holders may still be working."""
