@@ -2,7 +2,7 @@
 // The program itself sends each renewal, so the lease expires if the program hangs.
 
 import { type Context, finishBeforeClose, messageOf, warn } from './context.ts';
-import { LostError, UnavailableError } from './errors.ts';
+import { LostError, TenureError, UnavailableError } from './errors.ts';
 import { Backoff, Deadline, now, TIMER_MAX } from './time.ts';
 import type { Request } from './transport.ts';
 import { Witness } from './witness.ts';
@@ -25,6 +25,12 @@ export interface Grant {
   key: string;
   token: number;
   witness: string | null;
+}
+
+interface Renewal {
+  deadline: Deadline;
+  /** Why the cluster has refused the report. */
+  refusal: TenureError | undefined;
 }
 
 export interface Owner {
@@ -70,7 +76,7 @@ export class Hold {
     try {
       if (hold.grant.witness) hold.#witness = await Witness.open(context, hold.grant.witness);
       // After a long wait, the margin for the drift of clocks can exceed the TTL.
-      if (hold.remaining < hold.grant.ttl_ms / 2) hold.#deadline = await hold.#sendRenewal({ signal, ref: true });
+      if (hold.remaining < hold.grant.ttl_ms / 2) hold.#deadline = (await hold.#sendRenewal({ signal, ref: true })).deadline;
       if (hold.isAtRisk) throw new UnavailableError(`the answers take too long for a TTL of ${hold.grant.ttl_ms} ms`);
       signal.throwIfAborted();
       return hold;
@@ -164,8 +170,8 @@ export class Hold {
     this.#isRenewalDue = false;
     let delay: number;
     try {
-      const deadline = await this.#sendRenewal({ body: this.#owner?.report?.(), signal: this.#stopped.signal });
-      this.#owner?.attempted();
+      const { deadline, refusal } = await this.#sendRenewal({ body: this.#owner?.report?.(), signal: this.#stopped.signal });
+      this.#owner?.attempted(refusal);
       if (deadline.remaining > this.remaining) this.#deadline = deadline;
       this.#backoff.reset();
       delay = this.#untilRenewal();
@@ -177,10 +183,11 @@ export class Hold {
     if (this.#owner) this.#scheduleRenewal(this.#isRenewalDue ? 0 : delay);
   }
 
-  async #sendRenewal(request: Partial<Request>): Promise<Deadline> {
+  async #sendRenewal(request: Partial<Request>): Promise<Renewal> {
     const sentAt = now();
-    const { valid_ms } = await this.#send<Pick<Grant, 'valid_ms'>>({ method: 'PUT', ...request });
-    return new Deadline(valid_ms, sentAt);
+    const { valid_ms, report_error } = await this.#send<{ valid_ms: number; report_error?: string }>({ method: 'PUT', ...request });
+    const refusal = report_error ? new TenureError(`its health is not updated: ${report_error}`) : undefined;
+    return { deadline: new Deadline(valid_ms, sentAt), refusal };
   }
 
   /** Without this, only the next renewal would notice that the lock was broken. */

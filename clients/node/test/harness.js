@@ -68,11 +68,11 @@ export async function freeAddress() {
 export class Server {
   flags = [];
 
-  static async start() {
+  static async start(...more) {
     const server = new Server();
     server.address = await freeAddress();
     const flags = [`--data-dir=${server.address}.data`, `--listen-client-urls=http://${server.address}`, '--bcrypt-cost=4'];
-    server.child = start(TENURE, ['serve', ...flags, '--unsafe-no-fsync']);
+    server.child = start(TENURE, ['serve', ...flags, '--unsafe-no-fsync', ...more]);
     await eventually(() => server.tenure('endpoint', 'health'));
     return server;
   }

@@ -103,3 +103,12 @@ test('a follower yields each version of a set, and keeps the last one if the set
   assert.deepEqual(seen, [4, 8]);
   assert.deepEqual(config.value, { workers: 8, account: 1234567890123456789n });
 });
+
+test('an instance learns that a full store refuses its health', async () => {
+  const small = await Server.start('--quota-backend-bytes=500000');
+  await using client = (await Agent.start(small)).client();
+  await using instance = await client.register('web', { port: 80, ttl, status: 'critical' });
+  await eventually(() => assert.rejects(small.tenure('put', 'filler', 'x'.repeat(100_000)), /space|full/));
+  instance.report('passing');
+  await eventually(() => assert.match(instance.problem?.message, /its health is not updated: .*space/));
+});

@@ -48,6 +48,7 @@ mod gate;
 pub mod health;
 #[doc(hidden)]
 pub mod instance;
+mod instance_key;
 mod key_poll;
 #[doc(hidden)]
 pub mod late;

@@ -11,8 +11,15 @@ pub(crate) mod take;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tenure_agent::services::{Outcome, instance::InstanceName, lease::DEREGISTERED, remote};
-use tenure_client::{Client, Deadline, Get, LeaseId, claim_key, leases::State, mvccpb::KeyValue};
+use tenure_agent::services::{
+    Outcome,
+    instance::InstanceName,
+    lease::DEREGISTERED,
+    remote::{self, Reported},
+};
+use tenure_client::{
+    Client, ClientError, Deadline, Get, LeaseId, claim_key, leases::State, mvccpb::KeyValue,
+};
 use tokio::sync::Notify;
 
 use crate::{context::logins::Login, problem::Result};
@@ -41,12 +48,20 @@ impl Hold {
         }
     }
 
-    /// Returns after the cluster has committed the renewal.
-    pub(crate) async fn renew(&self, client: &Client, report: Option<Outcome>) -> Result<Deadline> {
-        // The report comes first, because the renewal makes a late instance healthy again.
-        if let (Some(outcome), Subject::Instance(name)) = (report, &self.subject) {
-            while !remote::report(client, name, &self.read_key(client).await?, outcome.clone()).await? {}
+    /// Stores the health of an instance. Returns the error if the cluster refuses that, and the instance should still be renewed.
+    pub(crate) async fn report(&self, client: &Client, outcome: Outcome) -> Result<Option<ClientError>> {
+        let Subject::Instance(name) = &self.subject else { return Ok(None) };
+        loop {
+            match remote::report(client, name, &self.read_key(client).await?, outcome.clone()).await? {
+                Reported::Stored => return Ok(None),
+                Reported::Refused(error) => return Ok(Some(error)),
+                Reported::KeyChanged => {}
+            }
         }
+    }
+
+    /// Returns after the cluster has committed the renewal.
+    pub(crate) async fn renew(&self, client: &Client) -> Result<Deadline> {
         let mut renewals =
             client.with_lease_secret(&self.secret).renewals().needed_within(self.ttl / RENEWALS_PER_TTL);
         let ids = [self.lease];

@@ -762,7 +762,8 @@ paths:
         "200": {description: The hold, content: {application/json: {schema: {$ref: "#/components/schemas/Hold"}}}}
         default: {$ref: "#/components/responses/Error"}
     put:
-      summary: Renew a hold. The response has only `valid_ms`. If the hold is lost, the request fails with 410.
+      summary: Renew a hold. If the hold is lost, the request fails with 410.
+      description: The response has only `valid_ms`, and `report_error` if the cluster has refused to change an instance's health.
       x-needs: OwnLogin
       security: *ownLogin
       requestBody:

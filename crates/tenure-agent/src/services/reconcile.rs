@@ -7,8 +7,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::future::OptionFuture;
 use tenure_client::{
-    Client, ClientError, Compare, Delete, Get, LeaseGroup, LeaseId, Put, Txn, etcdserverpb::RequestOp,
-    mvccpb::KeyValue, witness::Proof,
+    Client, ClientError, Delete, LeaseGroup, LeaseId, Put, mvccpb::KeyValue, witness::Proof,
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -18,6 +17,7 @@ use super::{
     gate::RenewalGate,
     health::{CheckTask, Checks, Verdict},
     instance::{Health, InstanceName, Record, endpoint},
+    instance_key::{self, swap},
     key_poll::KeyPoll,
     late,
     lease::{self, DEREGISTERED, End, Lease},
@@ -159,12 +159,10 @@ impl Registrar {
     }
 
     async fn repair(&mut self) -> Result<Next, ClientError> {
-        let mut response = self.client.get(Get::key(self.name.instance_key())).await?;
-        // A missing key has revision 0 and no lease.
-        let mut key = response.kvs.pop().unwrap_or_default();
+        let (mut key, revision) = instance_key::read(&self.client, &self.name).await?;
         self.fail_before_resuming(&mut key).await?;
         let end = self.end_of_lease(&key).await?;
-        if let Some(status) = self.round_state.after_read(response.header.unwrap_or_default().revision, end) {
+        if let Some(status) = self.round_state.after_read(revision, end) {
             self.report_status(status);
         }
         if self.round_state.status == Status::Deregistered {
@@ -202,7 +200,7 @@ impl Registrar {
             return Ok(());
         }
         let value = self.encode(verdict.into_outcome(), listed.is_stand_in);
-        match self.swap(key, Put::new(key.key.clone(), value.clone()).lease(lease)).await {
+        match swap(&self.client, key, Put::new(key.key.clone(), value.clone()).lease(lease)).await {
             Ok(Some(revision)) => (key.mod_revision, key.value) = (revision, value.into()),
             Err(error) if error.is_transient() => return Err(error),
             // The rest of the round repeats the write, or withdraws the key.
@@ -272,7 +270,7 @@ impl Registrar {
         if key.lease != lease.0 || key.value != value {
             self.round_state.attached = Some(lease);
             let put = Put::new(self.name.instance_key(), value).lease(lease);
-            let Some(revision) = self.swap(key, put).await? else { return Ok(Next::AfterPause) };
+            let Some(revision) = swap(&self.client, key, put).await? else { return Ok(Next::AfterPause) };
             self.round_state.written = revision;
         }
         self.gate.set_reads_healthy(is_healthy);
@@ -307,7 +305,7 @@ impl Registrar {
             lease::release(&self.client, lease.id(), lease::DROPPED).await?;
         }
         if deletes_key {
-            self.swap(key, Delete::key(self.name.instance_key())).await?;
+            swap(&self.client, key, Delete::key(self.name.instance_key())).await?;
         }
         self.report_status(Status::Dropped);
         Ok(Next::OnChange(key.mod_revision))
@@ -318,19 +316,12 @@ impl Registrar {
         let delete = Delete::key(self.name.instance_key());
         let is_refusal = |error: ClientError| !error.is_transient();
         // A full etcd 3.4 refuses all transactions.
-        if self.swap(key, delete.clone()).await.is_err_and(is_refusal)
+        if swap(&self.client, key, delete.clone()).await.is_err_and(is_refusal)
             && self.client.delete(delete).await.is_err_and(is_refusal)
         {
             // Without renewals, the instance becomes late.
             self.lease = None;
         }
-    }
-
-    /// Changes the key and returns the revision, unless the key has changed since it was read.
-    async fn swap(&self, key: &KeyValue, change: impl Into<RequestOp>) -> Result<Option<i64>, ClientError> {
-        let is_unchanged = Compare::mod_revision(self.name.instance_key()).equal(key.mod_revision);
-        let response = self.client.txn(Txn::new().when(is_unchanged).then(change)).await?;
-        Ok(response.succeeded.then(|| response.header.unwrap_or_default().revision))
     }
 
     /// The current lease, or a new one.

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use tenure_client::{
-    Client, ClientError, Compare, Delete, Get, LeaseId, Put, Txn, etcdserverpb::RequestOp, mvccpb::KeyValue,
-};
+use tenure_client::{Client, ClientError, Delete, LeaseId, Put, mvccpb::KeyValue};
 use tokio::time::{Instant, sleep};
 
 use super::{
     instance::{Health, InstanceName, Record},
+    instance_key::{self, swap},
     late, lease,
     outcome::Outcome,
     takeover::{Rival, Role},
@@ -32,16 +31,17 @@ pub async fn list(
     let role = if value.is_stand_in { Role::StandIn } else { Role::Newcomer };
     let is_healthy = value.record.health == Health::Healthy;
     loop {
-        let key = name.instance_key();
-        let missing = KeyValue { key: key.clone().into(), ..KeyValue::default() };
-        let found = client.get(Get::key(key.clone())).await?.kvs.pop().unwrap_or(missing);
+        let (found, _) = instance_key::read(client, name).await?;
         let rival = rival(client, name, &found).await?;
         if rival.is_some_and(|rival| !role.displaces(is_healthy, rival)) {
             match wait.map_or(PAUSE, |wait| wait.saturating_sub(began.elapsed())) {
                 Duration::ZERO => return Ok(false),
                 left => sleep(left.min(PAUSE)).await,
             }
-        } else if swap(client, &found, Put::new(key, value.encode()).lease(lease)).await? {
+        } else if swap(client, &found, Put::new(found.key.clone(), value.encode()).lease(lease))
+            .await?
+            .is_some()
+        {
             if rival.is_some() && is_healthy && !value.is_stand_in {
                 lease::replace(client, LeaseId(found.lease)).await;
             }
@@ -59,32 +59,37 @@ async fn rival(client: &Client, name: &InstanceName, key: &KeyValue) -> Result<O
     Ok(Some(Rival { is_healthy, is_stand_in }))
 }
 
-/// Stores the health in the instance's key. Returns false if the key has changed since it was read, or had to be deleted.
+/// What has become of a report of health.
+pub enum Reported {
+    Stored,
+    /// The key has changed since it was read, or had to be deleted.
+    KeyChanged,
+    /// The instance keeps its old health, and must still be renewed.
+    Refused(ClientError),
+}
+
+/// Stores the health in the instance's key.
 pub async fn report(
     client: &Client,
     name: &InstanceName,
     key: &KeyValue,
     outcome: Outcome,
-) -> Result<bool, ClientError> {
+) -> Result<Reported, ClientError> {
     let listed = Value::decode(&key.value, &name.id);
     let (health, output) = outcome.encode();
     let must_withdraw = (listed.record.health, health) == (Health::Healthy, Health::Critical);
     let value = Value { record: Record { health, output, ..listed.record }, ..listed }.encode();
     if key.value == value {
-        return Ok(true);
+        return Ok(Reported::Stored);
     }
     match swap(client, key, Put::new(key.key.clone(), value).lease(LeaseId(key.lease))).await {
+        Ok(Some(_)) => Ok(Reported::Stored),
+        Ok(None) => Ok(Reported::KeyChanged),
+        Err(error) if error.is_transient() => Err(error),
         // A full store still accepts deletions.
-        Err(error) if must_withdraw && !error.is_transient() => {
-            swap(client, key, Delete::key(key.key.clone())).await.map(|_| false)
+        Err(_) if must_withdraw => {
+            swap(client, key, Delete::key(key.key.clone())).await.map(|_| Reported::KeyChanged)
         }
-        // The instance keeps its old health, and must still be renewed.
-        Err(error) if !error.is_transient() => Ok(true),
-        swapped => swapped,
+        Err(error) => Ok(Reported::Refused(error)),
     }
-}
-
-async fn swap(client: &Client, key: &KeyValue, change: impl Into<RequestOp>) -> Result<bool, ClientError> {
-    let is_unchanged = Compare::mod_revision(key.key.clone()).equal(key.mod_revision);
-    Ok(client.txn(Txn::new().when(is_unchanged).then(change)).await?.succeeded)
 }

@@ -135,8 +135,18 @@ pub(crate) async fn renew(mut call: Call) -> Result<Response> {
     let mut fields = Fields::new(call.object(BODY_BYTES_MAX).await?);
     let report = if matches!(hold.subject, Subject::Instance(_)) { outcome(&mut fields)? } else { None };
     fields.finish()?;
-    let deadline = hold.renew(&login(&call)?.client, report).await?;
-    Ok(json(&json!({"valid_ms": valid_ms(arrival, deadline)})))
+    let login = login(&call)?;
+    // The report comes first, because the renewal makes a late instance healthy again.
+    let refusal = match report {
+        Some(outcome) => hold.report(&login.client, outcome).await?,
+        None => None,
+    };
+    let deadline = hold.renew(&login.client).await?;
+    let mut body = json!({"valid_ms": valid_ms(arrival, deadline)});
+    if let Some(refusal) = refusal {
+        body["report_error"] = refusal.to_string().into();
+    }
+    Ok(json(&body))
 }
 
 pub(crate) async fn read(call: Call) -> Result<Response> {

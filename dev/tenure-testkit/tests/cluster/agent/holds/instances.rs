@@ -90,7 +90,13 @@ fn a_full_store_renews_a_passing_instance_and_removes_a_failing_one() {
         let agent = cluster.agent("a").await;
         let hold = take(&agent, json!({"service": "web", "ttl": "1h"})).await;
         cluster.fill_store().await;
-        agent.put(&path(&hold), json!({"status": "passing", "output": "12 connections"})).await.ok();
+        let renewed =
+            agent.put(&path(&hold), json!({"status": "passing", "output": "12 connections"})).await.ok().body;
+        assert!(renewed["report_error"].as_str().unwrap().contains("space"), "{renewed}");
+        assert_eq!(
+            agent.put(&path(&hold), json!({"status": "passing"})).await.ok().body.get("report_error"),
+            None
+        );
         assert_lost(agent.put(&path(&hold), json!({"status": "critical"})).await, "broken");
         eventually("the instance is gone", async || instances(&cluster).await == json!([])).await;
     });
