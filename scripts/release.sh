@@ -7,10 +7,10 @@ usage() {
 	cat <<-'END'
 		usage: scripts/release.sh [--out DIR]
 
-		Builds the archive, the Debian package, the Python wheel, the jars with their POMs, and SHA256SUMS.
+		Builds the archive, the Debian package, the Python wheel, the npm package, the jars with their POMs, and SHA256SUMS.
 
-		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, Python 3.15 or later with venv, Maven, and JDK 25 or
-		later. The first run downloads the tools that build the wheel and the jars.
+		It needs Debian or Ubuntu with Rust, a C compiler, dpkg-dev, Python 3.15 or later with venv, Node.js 26, Maven, and
+		JDK 25 or later. The first run downloads the tools that build the libraries.
 
 		The program is built for this machine's architecture, and may not run with
 		an older glibc. It uses the Cargo profile dist, which compiles more slowly than release, but needs less CPU time.
@@ -39,7 +39,7 @@ fail() { echo "error: $*" >&2 && exit 2; }
 check_tools() {
 	local tool missing=()
 	for tool in cargo:Rust rustc:Rust cc:gcc strip:binutils dpkg-deb:dpkg dpkg-shlibdeps:dpkg-dev dpkg-gencontrol:dpkg-dev \
-		'python3:Python 3.15' 'mvn:Maven 3.10' 'javac:JDK 25' tar:tar gzip:gzip sha256sum:coreutils; do
+		'python3:Python 3.15' 'npm:Node.js 26' 'mvn:Maven 3.10' 'javac:JDK 25' tar:tar gzip:gzip sha256sum:coreutils; do
 		command -v "${tool%:*}" >/dev/null || missing+=("${tool%:*} is missing. Install ${tool#*:}.")
 	done
 	if command -v python3 >/dev/null && ! python3 -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null; then
@@ -71,23 +71,26 @@ out="$(cd "$out" && pwd)"
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 
-# The wheel and the jars come first, because their tools may have to be downloaded, which can fail.
-say "1/5 the wheel"
+# The libraries come first, because their tools may have to be downloaded, which can fail.
+say "1/6 the wheel"
 python="$("$root/scripts/install.sh" pip "$root/clients/python/requirements.txt")/python3"
 log="$(cd "$root/clients/python" && "$python" -m hatchling build --target wheel --directory "$work" 2>&1)" || { echo "$log" >&2 && exit 1; }
 
-say "2/5 the jars"
+say "2/6 the npm package"
+log="$(cd "$root/clients/node" && npm pack --pack-destination "$work" 2>&1)" || { echo "$log" >&2 && exit 1; }
+
+say "3/6 the jars"
 "$root/scripts/jars.sh" "$work"
 
-say "3/5 the archive"
+say "4/6 the archive"
 "$root/scripts/archive.sh" --out "$work" >/dev/null
 
-say "4/5 the Debian package"
+say "5/6 the Debian package"
 "$root/scripts/debian.sh" "$work"/*.tar.gz >/dev/null
 
-say "5/5 the checksums"
+say "6/6 the checksums"
 cd "$work"
-files=(*.tar.gz *.deb *.whl *.jar *.pom)
+files=(*.tar.gz *.deb *.whl *.tgz *.jar *.pom)
 sha256sum "${files[@]}" >SHA256SUMS
 for file in "${files[@]}" SHA256SUMS; do
 	install -m 644 "$file" "$out/"

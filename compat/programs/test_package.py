@@ -102,6 +102,7 @@ def backups(machine):
 def test_the_checksums_cover_all_files(release):
     version = run("tenure", "version", "-o", "name").strip()
     files = [one(release, name).name for name in (f"tenure-{version}-*.tar.gz", f"tenure_{version}-1_*.deb", f"tenure-{version}-*.whl")]
+    files.append(f"tenure-client-{version}.tgz")
     files += [f"tenure-{module}-{version}{kind}.jar" for module in JAVA_MODULES for kind in ("-sources", "")]
     files += sorted(f"tenure-{module}-{version}.pom" for module in (*JAVA_MODULES, "parent"))
     checked = run("env", "--chdir", release, "LC_ALL=C", "sha256sum", "--check", "SHA256SUMS")
