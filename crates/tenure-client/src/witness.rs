@@ -79,7 +79,7 @@ impl Client {
     }
 
     /// The same client, for a process with one session or registration at a time, whose supervisor is its witness instead of the agent.
-    /// `tokens` gets the token of the newest lease.
+    /// `tokens` gets the token of each new lease, or `None` if the cluster is too old for that. On etcd, it gets nothing.
     #[doc(hidden)]
     #[must_use]
     pub fn with_supervisor(&self, tokens: watch::Sender<Option<ReleaseToken>>) -> Client {
@@ -115,7 +115,7 @@ impl Client {
             });
         }
         let mut connection = None;
-        if let Some(supervisor) = supervisor {
+        if let Some(supervisor) = supervisor.filter(|_| !grant.uses_etcd_api) {
             supervisor.send_replace(token);
         } else if let Some(token) = token {
             let address = if let Proof::ClosedPort(address) = proof { address } else { String::new() };

@@ -7,6 +7,7 @@ use std::{
     collections::HashMap,
     fs::{self, DirBuilder},
     io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     os::{fd::OwnedFd, unix::fs::DirBuilderExt},
     path::{Path, PathBuf},
     sync::Arc,
@@ -18,7 +19,7 @@ use tenure_agent::services::Reach;
 use tenure_client::{LeaseId, RetryPause};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader, unix::AsyncFd},
-    net::{TcpStream, UnixListener, UnixStream, lookup_host},
+    net::{TcpStream, UdpSocket, UnixListener, UnixStream, lookup_host},
     sync::Semaphore,
     task::JoinSet,
     time::{sleep, timeout},
@@ -38,6 +39,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long the workers of a server may take to close its port. By then, its TTL has usually run out.
 const PORT_WAIT_MAX: Duration = Duration::from_secs(10);
 const PORT_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(10), Duration::from_secs(1));
+const DATAGRAM_WAIT_MAX: Duration = Duration::from_millis(100);
 
 const REPORT_TIME_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: RetryPause = RetryPause::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -171,14 +173,26 @@ async fn until_refused(address: &str, reach: &Reach) -> io::Result<()> {
     addresses.iter().try_for_each(|address| reach.check(address.ip())).map_err(io::Error::other)?;
     let mut pause = PORT_PAUSE;
     for address in addresses {
-        while !TcpStream::connect(address)
-            .await
-            .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-        {
+        // A registration does not say which protocol it uses.
+        while !(is_refusal(TcpStream::connect(address).await) && is_refusal(send_datagram(address).await)) {
             pause.wait().await;
         }
     }
     Ok(())
+}
+
+fn is_refusal<T>(result: io::Result<T>) -> bool {
+    result.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+/// Sends an empty one, and waits for the answer.
+async fn send_datagram(address: SocketAddr) -> io::Result<usize> {
+    let any: IpAddr =
+        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).await?;
+    socket.connect(address).await?;
+    socket.send(&[]).await?;
+    timeout(DATAGRAM_WAIT_MAX, socket.recv(&mut [0])).await?
 }
 
 async fn report(agent: &Context, Request { lease, token, .. }: &Request) -> io::Result<()> {

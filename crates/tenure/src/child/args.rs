@@ -16,7 +16,7 @@ pub struct Supervise {
     /// Exit with the command, and let its other processes run
     #[arg(long)]
     pub keep_leftovers: bool,
-    /// The command with its arguments
-    #[arg(last = true, required = true)]
+    /// The command with its arguments. Without one, only end the parent's lease if the parent is killed
+    #[arg(last = true)]
     pub command: Vec<OsString>,
 }

@@ -61,7 +61,14 @@ pub fn supervise(args: &Supervise, global: &Global) -> Result<()> {
     signal_hook::low_level::pipe::register(Signal::CHILD.as_raw(), on_exit)?;
 
     let mut supervisor = Supervisor { control, exits, deadline: None, token: None, status: None };
-    let status = supervisor.start(args).map(|command| supervisor.run(command, args));
+    let status = if args.command.is_empty() {
+        while supervisor.read_orders() {
+            supervisor.sleep(None);
+        }
+        Ok(ExitStatus::default())
+    } else {
+        supervisor.start(args).map(|command| supervisor.run(command, args))
+    };
     Report::Ended.write(&supervisor.control);
     if let Some(parent) = parent
         && let Some(token) = supervisor.abandoned_token()
@@ -84,7 +91,7 @@ struct Supervisor {
 
 impl Supervisor {
     fn start(&mut self, args: &Supervise) -> Result<Pid> {
-        let (program, arguments) = args.command.split_first().expect("the command line requires one");
+        let (program, arguments) = args.command.split_first().expect("the caller has checked that");
         let mut command = Command::new(program);
         command.args(arguments);
         if args.control.is_none() {

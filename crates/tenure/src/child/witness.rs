@@ -1,21 +1,33 @@
 //! The supervisor as the *witness* of `tenure`. If `tenure` is killed, the supervisor kills the command. Once all of them are gone, it ends
 //! their lease with its release token, so that the next holder need not wait for the TTL.
 
-use std::{ffi::OsString, fs::File, os::fd::OwnedFd, time::Duration};
+use std::{
+    convert::Infallible,
+    ffi::OsString,
+    fs::File,
+    future::pending,
+    os::{fd::OwnedFd, unix::net},
+    process::Stdio,
+    time::Duration,
+};
 
 use anyhow::Result;
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::retry_on_intr,
-    process::getppid,
+    process::{getpid, getppid},
 };
 use tenure_client::{Client, witness::ReleaseToken};
-use tokio::sync::watch;
+use tokio::{io::AsyncWriteExt, net::UnixStream, process::Command, sync::watch, time::sleep};
 
+use super::protocol::Order;
 use crate::{exit::Failure, global::Global, os, print};
 
 /// The kernel closes the sockets of a process shortly before it reports the exit.
 const EXIT_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Shorter waits are not worth another process.
+const WAIT_WITHOUT_WITNESS: Duration = Duration::from_millis(250);
 
 /// What `tenure` passes to its supervisors.
 pub struct Witness {
@@ -32,6 +44,62 @@ impl Witness {
     /// The client whose session or registration the supervisor may end.
     pub fn client(&self, client: &Client) -> Client {
         client.with_supervisor(self.tokens.clone())
+    }
+
+    /// Prints one note if the cluster or the kernel is too old for a witness. Call it before the first lease is granted.
+    pub fn note_obstacles(&self) {
+        let mut tokens = self.tokens.subscribe();
+        tokio::spawn(async move {
+            while tokens.changed().await.is_ok() {
+                let why = if tokens.borrow().is_none() {
+                    "the cluster is too old for release tokens"
+                } else if os::ADOPTS_ORPHANS && os::open_process(getpid()).is_err() {
+                    "the kernel does not report exits (that needs Linux 5.3)"
+                } else {
+                    continue;
+                };
+                return print::note(&format!(
+                    "{why}; if tenure is killed, its lease lasts until the TTL is over"
+                ));
+            }
+        });
+    }
+
+    /// Runs a wait that comes before the command. Meanwhile, a supervisor without a command is the witness, so that a killed process does
+    /// not block those behind it in the queue.
+    pub async fn during<T>(&self, wait: impl Future<Output = T>) -> T {
+        let watch = async {
+            sleep(WAIT_WITHOUT_WITNESS).await;
+            // If this fails, the TTL applies.
+            let _ = self.supervise_nothing().await;
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            done = wait => done,
+            never = watch => never,
+        }
+    }
+
+    /// Dropping the future kills the supervisor, which would not wait for the end of a later command.
+    async fn supervise_nothing(&self) -> Result<Infallible> {
+        let (ours, theirs) = net::UnixStream::pair()?;
+        ours.set_nonblocking(true)?;
+        let mut control = UnixStream::from_std(ours)?;
+        let _supervisor = Command::new(os::own_program())
+            .arg("supervise")
+            .args(&self.args)
+            .stdin(OwnedFd::from(theirs))
+            .stdout(Stdio::null())
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn()?;
+        let mut tokens = self.tokens.subscribe();
+        loop {
+            let order = Order { deadline: None, token: *tokens.borrow_and_update() };
+            control.write_all(&order.to_bytes()).await?;
+            tokens.changed().await?;
+        }
     }
 }
 

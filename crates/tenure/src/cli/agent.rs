@@ -199,7 +199,7 @@ pub struct Limits {
     /// Maximum number of connections. Blocking queries and streams can use four fifths of them
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(5..=1_000_000), default_value = "10000")]
     pub max_connections: u32,
-    /// Maximum number of instances registered with this agent
+    /// Maximum number of instances registered with this agent. With 0, the agent is not a node
     #[arg(long, value_name = "N", default_value = "20000")]
     pub max_instances: usize,
     /// Keep a copy of all services while the cluster has at most this many instances. Above it, follow only the services that callers use

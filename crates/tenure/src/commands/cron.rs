@@ -17,7 +17,10 @@ use crate::{
 
 pub async fn cron(client: &Client, witness: &Witness, command: Cron, out: &mut Out) -> Result<()> {
     match command {
-        Cron::Run(args) => run::run(&witness.client(client), witness, args).await,
+        Cron::Run(args) => {
+            witness.note_obstacles();
+            run::run(&witness.client(client), witness, args).await
+        }
         Cron::Ls(cli::CronLs { name: None }) => ls(client, out).await,
         Cron::Ls(cli::CronLs { name: Some(name) }) => history(client, &name, out).await,
         Cron::Rm(args) => Ok(cron::remove(client, &args.name).await.map_err(failure)?),

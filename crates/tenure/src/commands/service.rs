@@ -20,6 +20,9 @@ use crate::{
 pub async fn service(client: &Client, witness: &Witness, command: Service, out: &mut Out) -> Result<()> {
     // Without a command, there is no supervisor, and the agent is the witness.
     let has_command = matches!(&command, Service::Register(args) if !args.command.is_empty());
+    if has_command {
+        witness.note_obstacles();
+    }
     let services = Services::new(if has_command { witness.client(client) } else { client.clone() })
         .supervise_checks(child::supervisor_of_checks());
     match command {

@@ -27,9 +27,12 @@ pub async fn run(
     let mut signals = Signals::catch()?;
     // New locks get the secret of those further out, so that one variable is enough for all.
     let client = lease_secret::holder(&witness.client(client), None);
+    if !hold.quiet && !command.is_empty() {
+        witness.note_obstacles();
+    }
     let mut waiter = Waiter::new(&client, &name, kind, hold);
     let acquired = tokio::select! {
-        acquired = waiter.acquire() => acquired,
+        acquired = witness.during(waiter.acquire()) => acquired,
         signal = signals.next() => Err(exit::by_signal(signal.as_raw())),
     };
     match acquired {

@@ -1,8 +1,8 @@
 //! Tests that a lease ends long before its TTL if `tenure` is killed. The supervisor or the agent is the witness.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 
-use super::{job, printed_id, signal_group, wait_for_end};
+use super::{children, job, printed_id, signal_group, wait_for_end};
 use crate::harness::{
     Agent, Endpoints, Process, Server, Signal, is_alive, require_programs, send_signal, skip, wait_for,
 };
@@ -56,6 +56,33 @@ fn a_supervisor_ends_the_lease_if_the_command_dies_before_tenure() {
 }
 
 #[test]
+fn a_killed_waiter_leaves_the_queue() {
+    let server = Server::start();
+    let holder = Process::start(job(&server, &[], "lock run a --ttl 1h", "echo $$; exec sleep 600"));
+    printed_id(&holder);
+    let mut waiter = Process::start(job(&server, &[], "lock run a --ttl 1h --holder waiter", "true"));
+    let is_queued = || server.admin().done(&["lock", "who", "a"]).contains("waiter");
+    wait_for("it waits", is_queued);
+    wait_for("it has a supervisor", || !children(waiter.id()).is_empty());
+    waiter.kill();
+    wait_for("it has left", || !is_queued());
+    assert!(first_key(&server, "a/").is_some());
+}
+
+#[test]
+fn a_command_says_once_that_the_kernel_is_too_old() {
+    require_programs!("strace");
+    let server = Server::start();
+    let strace = ["strace", "-f", "-o/dev/null", "-etrace=pidfd_open", "-einject=pidfd_open:error=ENOSYS"];
+    for (words, count) in [("lock run a", 1), ("lock run a --quiet", 0)] {
+        let output = job(&server, &strace, words, "true").output().expect("it runs");
+        let notes = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{notes}");
+        assert_eq!(notes.matches("Linux 5.3").count(), count, "{notes}");
+    }
+}
+
+#[test]
 fn a_supervisor_needs_no_login_to_end_a_reserved_lease() {
     let server = Server::start();
     server.add_users(&["a"]);
@@ -89,7 +116,9 @@ fn an_agent_ends_a_registration_once_its_port_is_closed() {
         return skip("the agent is a witness only from Linux 6.5 on");
     }
     let workers = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let port = workers.local_addr().expect("it is bound").port().to_string();
+    let address = workers.local_addr().expect("it is bound");
+    let udp_workers = UdpSocket::bind(address).expect("the same port");
+    let port = address.port().to_string();
     let mut command =
         server.command(&["service", "register", "web", "--ttl=1h", "--address=127.0.0.1", "--port", &port]);
     let mut instance = Process::start(command.env("TENURE_AGENT_SOCKET", &socket));
@@ -103,6 +132,12 @@ fn an_agent_ends_a_registration_once_its_port_is_closed() {
     let is_listed = || first_key(&server, "/services/web/").is_some();
     assert!(is_listed());
     drop(workers);
+    udp_workers.set_nonblocking(true).expect("it is a socket");
+    for _ in 0..2 {
+        wait_for("the agent tries UDP", || udp_workers.recv(&mut [0]).is_ok());
+    }
+    assert!(is_listed());
+    drop(udp_workers);
     wait_for("the instance is gone", || !is_listed());
 }
 

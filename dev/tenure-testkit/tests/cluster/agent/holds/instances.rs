@@ -91,10 +91,10 @@ fn a_full_store_renews_a_passing_instance_and_removes_a_failing_one() {
         let hold = take(&agent, json!({"service": "web", "ttl": "1h"})).await;
         cluster.fill_store().await;
         let renewed =
-            agent.put(&path(&hold), json!({"status": "passing", "output": "12 connections"})).await.ok().body;
+            agent.put(&path(&hold), json!({"status": "passing", "output": "12 connections"})).await.json();
         assert!(renewed["report_error"].as_str().unwrap().contains("space"), "{renewed}");
         assert_eq!(
-            agent.put(&path(&hold), json!({"status": "passing"})).await.ok().body.get("report_error"),
+            agent.put(&path(&hold), json!({"status": "passing"})).await.json().get("report_error"),
             None
         );
         assert_lost(agent.put(&path(&hold), json!({"status": "critical"})).await, "broken");
