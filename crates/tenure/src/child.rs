@@ -162,7 +162,7 @@ impl<'a> Options<'a> {
         let (reports, control) = UnixStream::from_std(ours)?.into_split();
         fcntl_setfd(&theirs, FdFlags::empty())?;
         supervisor.arg("supervise").arg(format!("--control={}", theirs.as_raw_fd()));
-        supervisor.args(witness.iter().flat_map(|witness| &witness.args));
+        let _own_process = witness.and_then(|witness| witness.add_args(&mut supervisor));
         supervisor.args(match leftovers {
             Leftovers::Await => None,
             Leftovers::Kill => Some(format!("--kill-leftovers-after-ms={}", LEFTOVERS_MAX.as_millis())),

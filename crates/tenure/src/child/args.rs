@@ -10,6 +10,9 @@ pub struct Supervise {
     /// Descriptor of the socket to the parent [default: standard input]
     #[arg(long)]
     pub control: Option<i32>,
+    /// Descriptor that reports the exit of the parent [default: never end its lease]
+    #[arg(long)]
+    pub parent: Option<i32>,
     /// How long processes may outlive the command [default: no limit]
     #[arg(long)]
     pub kill_leftovers_after_ms: Option<u64>,

@@ -48,7 +48,7 @@ const NOT_EXECUTABLE: u8 = 126;
 const SLEEP_MAX: Duration = Duration::from_millis(250);
 
 pub fn supervise(args: &Supervise, global: &Global) -> Result<()> {
-    let parent = Parent::open();
+    let parent = args.parent.map(sys::take_inherited).transpose()?.map(Parent);
     print::notes::detach()?;
     os::adopt_orphans()?;
     let control = File::from(match args.control {

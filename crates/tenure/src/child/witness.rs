@@ -6,7 +6,11 @@ use std::{
     ffi::OsString,
     fs::File,
     future::pending,
-    os::{fd::OwnedFd, unix::net},
+    io::Write,
+    os::{
+        fd::{AsRawFd, OwnedFd},
+        unix::net,
+    },
     process::Stdio,
     time::Duration,
 };
@@ -14,8 +18,8 @@ use std::{
 use anyhow::Result;
 use rustix::{
     event::{PollFd, PollFlags, poll},
-    io::retry_on_intr,
-    process::{getpid, getppid},
+    io::{FdFlags, fcntl_setfd, retry_on_intr},
+    process::getpid,
 };
 use tenure_client::{Client, witness::ReleaseToken};
 use tokio::{io::AsyncWriteExt, net::UnixStream, process::Command, sync::watch, time::sleep};
@@ -32,7 +36,7 @@ const WAIT_WITHOUT_WITNESS: Duration = Duration::from_millis(250);
 /// What `tenure` passes to its supervisors.
 pub struct Witness {
     /// The options with which they reach the cluster. They include no login.
-    pub(super) args: Vec<OsString>,
+    args: Vec<OsString>,
     pub(super) tokens: watch::Sender<Option<ReleaseToken>>,
 }
 
@@ -83,35 +87,37 @@ impl Witness {
 
     /// Dropping the future kills the supervisor, which would not wait for the end of a later command.
     async fn supervise_nothing(&self) -> Result<Infallible> {
-        let (ours, theirs) = net::UnixStream::pair()?;
+        let mut tokens = self.tokens.subscribe();
+        let order = |token| Order { deadline: None, token }.to_bytes();
+        let (mut ours, theirs) = net::UnixStream::pair()?;
+        ours.write_all(&order(*tokens.borrow_and_update()))?;
         ours.set_nonblocking(true)?;
         let mut control = UnixStream::from_std(ours)?;
-        let _supervisor = Command::new(os::own_program())
-            .arg("supervise")
-            .args(&self.args)
-            .stdin(OwnedFd::from(theirs))
-            .stdout(Stdio::null())
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()?;
-        let mut tokens = self.tokens.subscribe();
+        let mut command = Command::new(os::own_program());
+        command.arg("supervise").stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
+        let own_process = self.add_args(&mut command);
+        let _supervisor = command.process_group(0).kill_on_drop(true).spawn()?;
+        drop((command, own_process));
         loop {
-            let order = Order { deadline: None, token: *tokens.borrow_and_update() };
-            control.write_all(&order.to_bytes()).await?;
             tokens.changed().await?;
+            let token = *tokens.borrow_and_update();
+            control.write_all(&order(token)).await?;
         }
+    }
+
+    /// Keep the result open until the supervisor has inherited it. A supervisor that looked for its parent could be too late.
+    pub(super) fn add_args(&self, supervisor: &mut Command) -> Option<OwnedFd> {
+        let own_process = os::open_process(getpid()).ok()?;
+        fcntl_setfd(&own_process, FdFlags::empty()).ok()?;
+        supervisor.args(&self.args).arg(format!("--parent={}", own_process.as_raw_fd()));
+        Some(own_process)
     }
 }
 
 /// The `tenure` that has started this supervisor.
-pub(super) struct Parent(OwnedFd);
+pub(super) struct Parent(pub(super) OwnedFd);
 
 impl Parent {
-    /// `None` if the system cannot report its exit.
-    pub(super) fn open() -> Option<Parent> {
-        os::open_process(getppid()?).ok().map(Parent)
-    }
-
     /// Call it when all processes of the command are gone. A living parent closes only its own direction of the socket, and waits.
     pub(super) fn has_exited(&self, control: &File) -> bool {
         let has = |file: PollFd<'_>, event, wait: Duration| {
