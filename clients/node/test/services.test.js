@@ -108,7 +108,8 @@ test('an instance learns that a full store refuses its health', async () => {
   const small = await Server.start('--quota-backend-bytes=500000');
   await using client = (await Agent.start(small)).client();
   await using instance = await client.register('web', { port: 80, ttl, status: 'critical' });
-  await eventually(() => assert.rejects(small.tenure('put', 'filler', 'x'.repeat(100_000)), /space|full/));
+  let count = 0;
+  await eventually(() => assert.rejects(small.tenure('put', `filler-${count++}`, 'x'.repeat(100_000)), /space|full/));
   instance.report('passing');
   await eventually(() => assert.match(instance.problem?.message, /its health is not updated: .*space/));
 });
