@@ -24,6 +24,7 @@ const FILES: &[&str] = &[
     "tenure/v1/clients.proto",
     "tenure/v1/events.proto",
     "tenure/v1/leases.proto",
+    "tenure/v1/pools.proto",
     "tenure/v1/transactions.proto",
     "tenure/v1/upgrades.proto",
 ];

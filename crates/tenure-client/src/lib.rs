@@ -5,6 +5,7 @@
 //! | hold locks and keys as long as this process runs | [`Session`], from [`Client::session`] | yes |
 //! | take a lock, a shared lock or a permit | [`Session::lock`] | yes |
 //! | work while this process leads, or see who leads | [`SessionOptions::lead_until`], [`LockRequest::run`], [`Client::observe`] | yes |
+//! | share partitions among workers, or get a worker ID | [`SessionOptions::pool`], [`Client::follow_pool`] | no |
 //! | read and write keys | [`Client::get`], [`Client::put`], [`Client::delete`], [`Client::txn`] | yes |
 //! | follow changes of keys, or keep a copy of them | [`Client::watch`], [`Client::cache`] | yes |
 //! | keep a copy that is never out of date | [`CacheOptions::strict`] | no |
@@ -55,6 +56,7 @@ mod clock;
 mod cluster;
 pub mod error;
 pub mod events;
+mod flag;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod kv;
@@ -66,6 +68,7 @@ mod lock;
 mod os;
 mod panics;
 mod pending_children;
+pub mod pool;
 mod program_name;
 mod release_token;
 mod renew;

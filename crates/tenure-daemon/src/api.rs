@@ -16,6 +16,7 @@ pub(super) mod keys;
 pub(super) mod leases;
 pub(super) mod locks;
 pub(super) mod nodes;
+pub(super) mod pools;
 pub(super) mod problems;
 pub(super) mod removals;
 pub(super) mod search;

@@ -1,4 +1,4 @@
-//! Locks, leaderships and registrations for programs without a library. A *hold* is one of these, on a holder-only lease of its own. The
+//! Locks, leaderships, registrations and workers of pools for programs without a library. A *hold* is one of these, on a holder-only lease of its own. The
 //! program renews it through the agent, with its own login. `api/holds.rs` has the routes.
 //!
 //! The agent renews the lease only while the program waits for the hold. Afterwards, it keeps nothing: the hold's ID has all that is
@@ -11,6 +11,7 @@ pub(crate) mod take;
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use tenure_agent::services::{
     Outcome,
     instance::InstanceName,
@@ -20,6 +21,7 @@ use tenure_agent::services::{
 use tenure_client::{
     Client, ClientError, Deadline, Get, LeaseId, claim_key, leases::State, mvccpb::KeyValue,
 };
+use tenure_pool::Keys;
 use tokio::sync::Notify;
 
 use crate::{context::logins::Login, problem::Result};
@@ -37,6 +39,7 @@ pub(crate) struct Hold {
 pub(crate) enum Subject {
     Lock { name: String, token: i64 },
     Instance(InstanceName),
+    Worker { pool: String },
 }
 
 impl Hold {
@@ -45,6 +48,7 @@ impl Hold {
         match &self.subject {
             Subject::Lock { name, .. } => claim_key(name.as_bytes(), self.lease),
             Subject::Instance(name) => name.instance_key().into(),
+            Subject::Worker { pool } => Keys::new(pool).address(self.lease.0).into(),
         }
     }
 
@@ -65,8 +69,10 @@ impl Hold {
         let mut renewals =
             client.with_lease_secret(&self.secret).renewals().needed_within(self.ttl / RENEWALS_PER_TTL);
         let ids = [self.lease];
-        let (renewed, key) = tokio::join!(renewals.renew(&ids, None), self.read_key(client));
-        key?;
+        // A worker follows its keys anyway.
+        let key = (!matches!(self.subject, Subject::Worker { .. })).then(|| self.read_key(client));
+        let (renewed, key) = tokio::join!(renewals.renew(&ids, None), OptionFuture::from(key));
+        key.transpose()?;
         let renewed = renewed?;
         match renewed.exceptions.first() {
             None => Ok(renewed.deadline(self.ttl)),
@@ -98,7 +104,7 @@ impl Hold {
     pub(crate) async fn read_key(&self, client: &Client) -> Result<KeyValue> {
         let is_own = |key: &KeyValue| match self.subject {
             Subject::Lock { token, .. } => key.lease == self.lease.0 && key.create_revision == token,
-            Subject::Instance(_) => key.lease == self.lease.0,
+            Subject::Instance(_) | Subject::Worker { .. } => key.lease == self.lease.0,
         };
         match client.get(Get::key(self.key())).await?.kvs.pop().filter(is_own) {
             Some(key) => Ok(key),

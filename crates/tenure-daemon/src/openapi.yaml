@@ -735,7 +735,7 @@ paths:
 
   /api/v1/holds:
     post:
-      summary: Take a lock or a leadership, or register an instance
+      summary: Take a lock or a leadership, register an instance, or join a pool
       description: >-
         The request waits until the caller has the hold. A caller that closes its connection leaves the queue. The agent renews the
         lease only until it responds. Needs Tenure.
@@ -745,13 +745,17 @@ paths:
         required: true
         content:
           application/json:
-            schema: {oneOf: [{$ref: "#/components/schemas/LockRequest"}, {$ref: "#/components/schemas/InstanceRequest"}]}
+            schema:
+              oneOf:
+                - {$ref: "#/components/schemas/LockRequest"}
+                - {$ref: "#/components/schemas/InstanceRequest"}
+                - {$ref: "#/components/schemas/WorkerRequest"}
       responses:
         "201": {description: The caller has the hold, content: {application/json: {schema: {$ref: "#/components/schemas/Hold"}}}}
         "409": {$ref: "#/components/responses/Error"}
         default: {$ref: "#/components/responses/Error"}
   /api/v1/holds/{hold}:
-    parameters: [{name: hold, in: path, required: true, schema: {type: string}, description: The field `hold` of the response that gave it.}]
+    parameters: &ofHold [{name: hold, in: path, required: true, schema: {type: string}, description: The field `hold` of the response that gave it.}]
     get:
       summary: Check that a hold still has its key. If it is lost, the request fails with 410. This renews nothing.
       x-needs: OwnLogin
@@ -777,6 +781,72 @@ paths:
       x-needs: OwnLogin
       security: *ownLogin
       responses: *hold
+  /api/v1/holds/{hold}/slots:
+    parameters: *ofHold
+    get:
+      summary: The slots of a pool's worker, each with its `token`, `key` and `order`. If the worker has left, the request fails with 410.
+      description: >-
+        The order is `work`, `stop` or `lost`. In an event stream, an event without `is_complete` has only the changed `slots`, and the
+        numbers of those that were `removed`. With `has_left`, the worker must join again.
+      x-needs: OwnLogin
+      security: *ownLogin
+      responses:
+        "200": {description: The slots, content: {application/json: {schema: {type: object}}, text/event-stream: {}}}
+        default: {$ref: "#/components/responses/Error"}
+  /api/v1/holds/{hold}/release:
+    parameters: *ofHold
+    post:
+      summary: Give up slots whose work has ended. It is safe to repeat.
+      x-needs: OwnLogin
+      security: *ownLogin
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                slots:
+                  type: array
+                  maxItems: 256
+                  items: {type: object, required: [slot, token], properties: {slot: {type: integer, minimum: 0}, token: {type: integer}}}
+                drain: {type: boolean, description: The worker gets no further slots.}
+      responses: *object
+  /api/v1/pools:
+    get:
+      summary: The pools, as in `tenure pool ls`
+      x-needs: Read
+      parameters: [*limit, *page]
+      responses: *list
+  /api/v1/pools/{pool}:
+    parameters: &ofPool [{name: pool, in: path, required: true, schema: {type: string}}]
+    get:
+      summary: The workers and the slots of a pool, as in `tenure pool show`
+      x-needs: Read
+      responses: *object
+    patch:
+      summary: Create a pool, or change its settings
+      x-needs: OwnLogin
+      security: *ownLogin
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                slots: {type: integer, minimum: 1, maximum: 65536}
+                return_delay: {$ref: "#/components/schemas/Duration"}
+      responses: *object
+  /api/v1/pools/{pool}/holders:
+    parameters: *ofPool
+    get:
+      summary: For each slot, the `address` and `token` of its holder, or `null`. An event stream reports each change at once.
+      x-needs: OwnLogin
+      security: *ownLogin
+      responses:
+        "200":
+          description: The holders. The list is empty if the pool does not exist.
+          content: {application/json: {schema: {type: array, items: {type: object, nullable: true}}}, text/event-stream: {}}
+        default: {$ref: "#/components/responses/Error"}
   /api/v1/leader:
     get:
       summary: The `value`, `token` and `lease` of the leader of an election, or `null`. An event stream reports each change at once.
@@ -1208,6 +1278,19 @@ components:
         grace: {type: string, default: 30s, description: How long the instance is listed as late after its TTL.}
         wait: {type: string, example: 0s, description: "How long to wait while another process is listed. By default, there is no limit."}
         stand_in: {type: boolean, description: Be listed only while no newer healthy process is. Set it after the reason `replaced`.}
+    WorkerRequest:
+      type: object
+      required: [pool]
+      properties:
+        pool: {type: string, minLength: 1, maxLength: 120, example: orders}
+        slots: {type: integer, minimum: 1, maximum: 65536, description: "Creates the pool. If it has another number, the request fails with 409."}
+        rejoin: {type: boolean, description: Accept a pool that was resized since this process first joined it.}
+        name: {type: string, maxLength: 256, description: The name under which the worker gets its slots back.}
+        address: {type: string, maxLength: 256, description: Where others reach the worker.}
+        one: {type: boolean, description: "Ask for exactly one slot, instead of a share."}
+        ttl: {type: string, default: 10s}
+        holder: {type: string, maxLength: 256}
+        release_on_exit: {type: boolean}
     Hold:
       type: object
       properties:
@@ -1215,6 +1298,7 @@ components:
         valid_ms: {type: integer, description: "The hold is safe for this long, counted from when the caller sent this request."}
         token: {type: integer, description: The fencing token of a lock.}
         id: {type: string, description: The ID of an instance.}
+        pool: {type: string, description: The pool of a worker.}
         key: {type: string}
         lease: {type: string}
         ttl_ms: {type: integer}

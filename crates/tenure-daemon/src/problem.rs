@@ -127,6 +127,7 @@ impl From<ClientError> for Problem {
             return problem;
         }
         let status = match error.code() {
+            _ if matches!(error, ClientError::Invalid { .. }) => StatusCode::BAD_REQUEST,
             _ if error.needs_upgrade() => StatusCode::NOT_IMPLEMENTED,
             _ if error.is_lease_not_found() => StatusCode::NOT_FOUND,
             _ if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
@@ -179,11 +180,12 @@ impl From<ReportError> for Problem {
         use ReportError::*;
         match error {
             Client(error) => error.into(),
-            UnknownLease(_) | Free { .. } => Problem::not_found(error),
+            UnknownLease(_) | Free { .. } | NoPool(_) => Problem::not_found(error),
             UnlistedHolder { .. }
             | Blocked { .. }
             | Released { .. }
             | HolderChanged { .. }
+            | PoolInUse(_)
             | Learner(_)
             | OldLeader(_) => Problem::conflict(error),
             NoLeader { .. } | SlowHistory => Problem::unavailable(error),

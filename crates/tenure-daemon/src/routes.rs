@@ -155,6 +155,10 @@ routes! {
     GET    "/api/v1/holds/{hold}"                         OwnLogin      api::holds::read;
     PUT    "/api/v1/holds/{hold}"                         OwnLogin      api::holds::renew;
     DELETE "/api/v1/holds/{hold}"                         OwnLogin      api::holds::release;
+    GET    "/api/v1/holds/{hold}/slots"                   OwnLogin      api::pools::slots;
+    POST   "/api/v1/holds/{hold}/release"                 OwnLogin      api::pools::release;
+    GET    "/api/v1/pools/{pool}/holders"                 OwnLogin      api::pools::holders;
+    PATCH  "/api/v1/pools/{pool}"                         OwnLogin      api::pools::set;
     GET    "/api/v1/leader"                               OwnLogin      api::holds::leader;
 
     GET    "/api/v1/services"                             Find          api::services::list;
@@ -179,6 +183,8 @@ routes! {
     GET    "/api/v1/lock"                                 Read          api::locks::queue;
     DELETE "/api/v1/lock"                                 Admin         api::locks::take_away;
     GET    "/api/v1/lock/history"                         Read          api::locks::history;
+    GET    "/api/v1/pools"                                Read          api::pools::list;
+    GET    "/api/v1/pools/{pool}"                         Read          api::pools::read;
     GET    "/api/v1/jobs"                                 Read          api::jobs::list;
     GET    "/api/v1/jobs/{job}"                           Read          api::jobs::runs;
     GET    "/api/v1/jobs/{job}/timeline"                  Read          api::jobs::timeline;

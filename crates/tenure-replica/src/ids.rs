@@ -10,6 +10,11 @@ pub struct Ticket(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
+impl StreamId {
+    /// The streams from this one on belong to the server itself, and not to clients.
+    pub const FIRST_INTERNAL: StreamId = StreamId(1 << 63);
+}
+
 /// Who proposed a log entry. The proposer finds the waiting request with it when the entry is applied. It is unique because each
 /// process of a member draws a new `life`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -270,9 +270,10 @@ impl Hub {
 
     pub fn stats(&self) -> WatchStats {
         let watchers = self.watchers.len() as u64;
+        let internal = self.streams.range(StreamId::FIRST_INTERNAL..);
         WatchStats {
-            streams: self.streams.len() as u64,
-            watchers,
+            streams: (self.streams.len() - internal.clone().count()) as u64,
+            watchers: watchers - internal.map(|(_, stream)| stream.watchers as u64).sum::<u64>(),
             slow_watchers: watchers - self.synced_count - self.paused.len() as u64,
             events: self.events_total,
             pending_events: self.sent_events,

@@ -17,6 +17,7 @@ pub mod members;
 pub mod names;
 pub mod override_history;
 pub mod paged;
+pub mod pools;
 pub mod problems;
 pub mod services;
 pub mod sessions;

@@ -8,6 +8,7 @@ mod config;
 mod events;
 mod jobs;
 mod leases;
+mod pools;
 mod problem;
 mod report;
 pub mod services;
@@ -79,6 +80,7 @@ impl Checker {
             (Area::Services, services::check(client).boxed()),
             (Area::Nodes, services::check_nodes(client).boxed()),
             (Area::Jobs, jobs::check(client).boxed()),
+            (Area::Pools, pools::check(client).boxed()),
             (Area::Config, self.sets.check(client).boxed()),
             (Area::Leases, leases::check(client, hidden).boxed()),
             (Area::Locks, leases::check_locks(client, hidden).boxed()),

@@ -8,6 +8,7 @@
 
 mod admission;
 mod capabilities;
+mod claim_txns;
 mod confirmations;
 mod decoding;
 mod encoded_body;
@@ -317,6 +318,7 @@ pub(crate) fn services(ctx: Context) -> Services {
         checked!(tenure_proto::leases::caches_server::CachesServer<_>, tenure::Caches::new),
         checked!(tenure_proto::leases::clients_server::ClientsServer<_>, tenure::Clients::new),
         checked!(tenure_proto::leases::events_server::EventsServer<_>, tenure::Events::new),
+        checked!(tenure_proto::leases::pools_server::PoolsServer<_>, tenure::Pools::new),
         checked!(tenure_proto::leases::upgrades_server::UpgradesServer<_>, tenure::Upgrades::new),
         checked!(pb::cluster_server::ClusterServer<_>, etcd::cluster::Cluster::new),
         checked!(

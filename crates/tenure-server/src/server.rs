@@ -27,6 +27,7 @@ use crate::config::{Config, ListenUrl};
 use crate::driver::handle::Handle;
 use crate::driver::to_loop::ToLoop;
 use crate::edge::etcd::waiting_call::withdraw_abandoned_claims;
+use crate::edge::tenure::balance_pools;
 use crate::http::Router;
 use crate::listen::{Bound, Serving};
 use crate::peer::{self, Peers, join};
@@ -177,6 +178,7 @@ impl Server {
             );
             let sizes = show_sizes(storage, Arc::clone(&metrics));
             let claims = withdraw_abandoned_claims(handle.clone());
+            let pools = balance_pools(handle.clone());
             let quota = forecast.run(handle.clone(), Arc::clone(&metrics));
             let tls = bound.all_tls();
             async move {
@@ -186,6 +188,7 @@ impl Server {
                     early,
                     sizes,
                     claims,
+                    pools,
                     quota,
                     revocations,
                     publisher.publish_and_log()

@@ -29,6 +29,7 @@ use crate::driver::handle::Handle;
 use crate::driver::io::Io;
 use crate::driver::outgoing::Outgoing;
 use crate::edge::etcd::waiting_call::withdraw_abandoned_claims;
+use crate::edge::tenure::balance_pools;
 use crate::http::Router;
 use crate::listen;
 use crate::listen::direct;
@@ -84,6 +85,7 @@ impl SimulatedServer {
         });
         tokio::spawn(forecast.run(handle.clone(), Arc::clone(&metrics)));
         tokio::spawn(withdraw_abandoned_claims(handle.clone()));
+        tokio::spawn(balance_pools(handle.clone()));
         let http = listen::settings(config);
         Ok(SimulatedServer {
             handle,

@@ -1,4 +1,4 @@
-//! Runs the commands of users: those of `lock`, `elect`, `cron`, `service`, checks and `config watch`.
+//! Runs the commands of users: those of `lock`, `elect`, `pool`, `cron`, `service`, checks and `config watch`.
 //!
 //! ```text
 //! tenure            renews the lease, and passes on signals
@@ -34,6 +34,7 @@ mod signal_probes;
 mod signals;
 mod supervise;
 mod sys;
+mod tally;
 mod witness;
 
 use std::{
@@ -72,6 +73,7 @@ use self::{
 pub use self::{
     signals::{Signals, die_if_interrupted, die_of, is_nohup, is_stop},
     supervise::supervise,
+    tally::Tally,
     witness::Witness,
 };
 use crate::{os, print};
@@ -105,6 +107,7 @@ pub struct Options<'a> {
     time_left: Option<TimeLeft>,
     has_own_group: bool,
     witness: Option<&'a Witness>,
+    tally: Option<&'a Tally>,
     supervisor: process::Command,
 }
 
@@ -126,6 +129,12 @@ impl<'a> Options<'a> {
         self
     }
 
+    /// For one of several commands under the same lease, instead of [`Options::witness`].
+    pub fn tally(mut self, tally: &'a Tally) -> Self {
+        self.tally = Some(tally);
+        self
+    }
+
     /// Keeps the command out of the process group of `tenure`, so that [`Child::hold_stop`] also works for signals to that group. It has
     /// no effect in the foreground, where the command may need the terminal.
     pub fn own_group(mut self, has_own_group: bool) -> Self {
@@ -137,7 +146,7 @@ impl<'a> Options<'a> {
     ///
     /// Cancel-safe: the command starts in the last poll.
     pub async fn start(self) -> Result<Child> {
-        let Options { command, leftovers, time_left, has_own_group, witness, mut supervisor } = self;
+        let Options { command, leftovers, time_left, has_own_group, witness, tally, mut supervisor } = self;
         ensure!(
             time_left.is_none() || processes::are_visible(),
             "cannot supervise the command, because {}",
@@ -163,6 +172,7 @@ impl<'a> Options<'a> {
         fcntl_setfd(&theirs, FdFlags::empty())?;
         supervisor.arg("supervise").arg(format!("--control={}", theirs.as_raw_fd()));
         let _own_process = witness.and_then(|witness| witness.add_args(&mut supervisor));
+        let _tally = tally.map(|tally| tally.count_start(&mut supervisor)).transpose()?;
         supervisor.args(match leftovers {
             Leftovers::Await => None,
             Leftovers::Kill => Some(format!("--kill-leftovers-after-ms={}", LEFTOVERS_MAX.as_millis())),
@@ -241,6 +251,7 @@ impl Child {
             time_left: None,
             has_own_group: false,
             witness: None,
+            tally: None,
             supervisor: process::Command::new(os::own_program()),
         }
     }

@@ -17,6 +17,7 @@ mod groups;
 mod kv;
 mod lease;
 mod lock;
+mod pool;
 mod problems;
 mod secret_arguments;
 mod service;
@@ -57,6 +58,7 @@ pub use lease::{
     Grant, KeepAlive, Lease, LeaseExplain, LeaseGet, LeaseLs, LeaseTree, LeaseWatch, Protection, Revoke,
 };
 pub use lock::{Elect, Hold, Lock, LockBreak, LockRun};
+pub use pool::{Pool, PoolRun};
 pub use problems::Problems;
 pub use service::{Service, ServiceGet, ServiceMaintenance, ServiceRegister, ServiceWatch};
 pub use session::{Session, SessionCommand, SessionCreate, SessionEnd, session};
@@ -143,6 +145,8 @@ pub enum Command {
     #[command(subcommand)]
     Lock(Lock),
     Elect(Elect),
+    #[command(subcommand)]
+    Pool(Pool),
     Explain(Explain),
     #[command(subcommand)]
     Cache(Cache),

@@ -25,6 +25,7 @@ mod lock;
 mod maintenance;
 mod manual;
 mod member;
+mod pool;
 mod problems;
 mod program;
 mod recover;
@@ -117,6 +118,7 @@ pub fn run(cli: Cli, out: &mut Out) -> Result<()> {
             Command::Lease(lease) => lease::lease(&client, lease, out).await,
             Command::Lock(lock) => lock::lock(&client, &witness, lock, out).await,
             Command::Elect(elect) => lock::elect(&client, &witness, elect, out).await,
+            Command::Pool(command) => pool::pool(&client, &witness, command, out).await,
             Command::Explain(args) => explain::explain(&client, args, out).await,
             Command::Cache(command) => cache::cache(&client, command, out).await,
             Command::Config(command) => config::config(&client, command, out).await,

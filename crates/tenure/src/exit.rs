@@ -57,10 +57,13 @@ pub fn of_report(error: ReportError) -> anyhow::Error {
     let text = error.to_string();
     match error {
         ReportError::Client(error) => error.into(),
-        ReportError::UnknownLease(_) | ReportError::Free { .. } => Failure::NotFound(text).into(),
+        ReportError::UnknownLease(_) | ReportError::Free { .. } | ReportError::NoPool(_) => {
+            Failure::NotFound(text).into()
+        }
         ReportError::NoLeader { .. } => Failure::NoCluster(text).into(),
         ReportError::UnlistedHolder { .. }
         | ReportError::Blocked { .. }
+        | ReportError::PoolInUse(_)
         | ReportError::Learner(_)
         | ReportError::OldLeader(_) => Failure::Conflict(text).into(),
         ReportError::Released { lock } | ReportError::HolderChanged { lock, .. } => {

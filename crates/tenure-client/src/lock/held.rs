@@ -15,6 +15,11 @@ use crate::{clock::Deadline, error::ClientError, kv::Txn, lease_id::LeaseId, ren
 pub struct Lock(pub(super) Arc<Claim>);
 
 impl Lock {
+    /// An exclusive lock that the cluster has taken for the session. Dropping it releases nothing.
+    pub(crate) fn assigned(session: &Session, name: Bytes, token: i64) -> Lock {
+        Lock(Arc::new(Claim::inherited(session.clone(), session.id(), vec![name], Mode::Exclusive, token)))
+    }
+
     /// The fencing token. It increases from holder to holder, even after a restore.
     pub fn token(&self) -> i64 {
         self.0.token

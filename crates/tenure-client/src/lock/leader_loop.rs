@@ -4,13 +4,13 @@
 use std::{future, time::Duration};
 
 use bytes::Bytes;
-use tokio::{sync::watch, time};
+use tokio::time;
 
 use super::{
     Lock, LockError, RETRY_PAUSE, scope,
     session::{Session, SessionOptions},
 };
-use crate::{panics::log, renew::loss::Loss};
+use crate::{flag::Flag, panics::log, renew::loss::Loss};
 
 impl SessionOptions {
     /// Runs `work` whenever this process leads the election, until `work` returns. `value` identifies the leader to observers.
@@ -81,7 +81,7 @@ impl SessionOptions {
     }
 }
 
-/// Tells the work of [`SessionOptions::lead_until`] to stop. Give clones to its tasks and threads.
+/// Tells the work of [`SessionOptions::lead_until`], or on a [slot](crate::pool), to stop. Give clones to its tasks and threads.
 #[derive(Debug, Clone)]
 pub struct StopSignal {
     flag: Flag,
@@ -89,6 +89,10 @@ pub struct StopSignal {
 }
 
 impl StopSignal {
+    pub(crate) fn new(flag: Flag, session: &Session) -> StopSignal {
+        StopSignal { flag, session: session.clone() }
+    }
+
     /// Whether the work must stop. This reads the clock, so it is correct right after a pause. Once it is true, it stays true.
     pub fn is_set(&self) -> bool {
         if !self.session.is_safe() {
@@ -157,7 +161,7 @@ impl Candidate {
         if !session.is_safe() {
             return Err(at_risk);
         }
-        let stop = StopSignal { flag: Flag::default(), session: session.clone() };
+        let stop = StopSignal::new(Flag::default(), session);
         // It is dropped before the lock.
         let mut term = Term { stop: &stop, has_work_returned: false };
         let done = tokio::select! {
@@ -197,7 +201,7 @@ impl Drop for Term<'_> {
 }
 
 /// The program may exit after the loop, so this waits for the release, unless the session is lost.
-async fn end_term(session: Session, has_next_term: bool) {
+pub(crate) async fn end_term(session: Session, has_next_term: bool) {
     let remaining = session.remaining();
     // Clones of the session must not keep renewing it if the release fails.
     session.abandon();
@@ -213,7 +217,7 @@ async fn end_term(session: Session, has_next_term: bool) {
 }
 
 /// Whether a new campaign can succeed after this error.
-fn ends_only_term(error: &LockError) -> bool {
+pub(crate) fn ends_only_term(error: &LockError) -> bool {
     matches!(error, LockError::Lost(_)) || error.is_transient()
 }
 
@@ -225,32 +229,4 @@ async fn pause(election: &Bytes, error: &LockError, logged: &mut String) {
         *logged = error;
     }
     time::sleep(RETRY_PAUSE).await;
-}
-
-/// It is never cleared. All clones share it.
-#[derive(Debug, Clone, Default)]
-struct Flag(watch::Sender<bool>);
-
-impl Flag {
-    fn set(&self) {
-        self.0.send_replace(true);
-    }
-
-    fn is_set(&self) -> bool {
-        *self.0.borrow()
-    }
-
-    async fn wait(&self) {
-        // The sender cannot be dropped while `self` exists.
-        let _ = self.0.subscribe().wait_for(|is_set| *is_set).await;
-    }
-
-    /// Cancels the future when the flag is set.
-    async fn unless_set<T>(&self, future: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            biased;
-            () = self.wait() => None,
-            output = future => Some(output),
-        }
-    }
 }

@@ -83,7 +83,7 @@ pub struct SessionOptions {
     reserved: bool,
     holder_only: bool,
     grace: Duration,
-    pub(super) close_timeout: Duration,
+    pub(crate) close_timeout: Duration,
 }
 
 /// Whether a process can still rely on its session; see [`Session::state`].

@@ -1,4 +1,5 @@
-//! The HTTP routes with which a program in any language takes, renews and releases locks and registrations. `holds.rs` does the work.
+//! The HTTP routes with which a program in any language takes, renews and releases locks, registrations and its place in a pool.
+//! `holds.rs` does the work, and `pools.rs` has the further routes of workers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,6 +11,7 @@ use tenure_client::{
     Deadline, LeaseId,
     limits::{TEXT_BYTES_MAX, TTL_MIN},
     mvccpb::KeyValue,
+    pool::JoinPoolRequest,
 };
 use tokio::time::{Instant, timeout};
 
@@ -18,7 +20,7 @@ use crate::{
     fields::Fields,
     holds::{
         Hold, Subject,
-        take::{InstanceRequest, Kind, LockRequest, Taken, Taker},
+        take::{InstanceRequest, Kind, LockRequest, Taken, Taker, WorkerRequest},
     },
     http::{
         call::{Builder, Call, Response, invalid_parameter, json, too_long},
@@ -29,7 +31,7 @@ use crate::{
 };
 
 const TTL: Duration = Duration::from_secs(10);
-const BODY_BYTES_MAX: usize = 64 * 1024;
+pub(super) const BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// The name of a lock is part of the hold's ID, and so of URLs.
 const NAME_BYTES_MAX: usize = 2048;
@@ -40,6 +42,7 @@ const CLOCK_RATE_MIN: f64 = 0.99;
 enum Request {
     Lock(LockRequest),
     Instance(InstanceRequest),
+    Worker(WorkerRequest),
 }
 
 pub(crate) async fn take(mut call: Call) -> Result<Response> {
@@ -53,15 +56,17 @@ pub(crate) async fn take(mut call: Call) -> Result<Response> {
         return Err(fields.invalid("ttl", format!("must be at least {TTL_MIN:?}")));
     }
     let taker = Taker::new(&call.agent, &login.client, ttl, fields.duration("wait")?);
-    let request = match (fields.text("lock")?, fields.text("service")?) {
-        (Some(name), None) => Request::Lock(lock_request(&call, name, &mut fields)?),
-        (None, Some(name)) => Request::Instance(instance_request(&call, &name, &mut fields)?),
-        _ => return Err(fields.invalid("lock", "name either a lock or a service")),
+    let request = match (fields.text("lock")?, fields.text("service")?, fields.text("pool")?) {
+        (Some(name), None, None) => Request::Lock(lock_request(&call, name, &mut fields)?),
+        (None, Some(name), None) => Request::Instance(instance_request(&call, &name, &mut fields)?),
+        (None, None, Some(name)) => Request::Worker(worker_request(&call, name, &mut fields)?),
+        _ => return Err(fields.invalid("lock", "name either a lock or a service, or else a pool")),
     };
     fields.finish()?;
     let taken = async {
         match request {
             Request::Lock(request) => Box::pin(taker.lock(request)).await,
+            Request::Worker(request) => Box::pin(taker.worker(request)).await,
             Request::Instance(request) => Box::pin(taker.instance(request)).await,
         }
     };
@@ -77,10 +82,7 @@ fn lock_request(call: &Call, name: String, fields: &mut Fields) -> Result<LockRe
     if name.len() > NAME_BYTES_MAX {
         return Err(fields.invalid("lock", format!("must not be longer than {NAME_BYTES_MAX} bytes")));
     }
-    let holder = fields.text("holder")?.unwrap_or_else(|| call.agent.local.node.name.clone());
-    if holder.len() > TEXT_BYTES_MAX {
-        return Err(fields.invalid("holder", too_long()));
-    }
+    let holder = holder(call, fields)?;
     let value = fields.text("value")?;
     let is_shared = fields.or_default("shared")?;
     let is_ephemeral = fields.or_default("ephemeral")?;
@@ -96,6 +98,32 @@ fn lock_request(call: &Call, name: String, fields: &mut Fields) -> Result<LockRe
         _ => return Err(fields.invalid("lock", "use only one of value, shared and permits")),
     };
     Ok(LockRequest { name, kind, holder, releases_on_exit: fields.or_default("release_on_exit")? })
+}
+
+fn worker_request(call: &Call, pool: String, fields: &mut Fields) -> Result<WorkerRequest> {
+    let slots = match fields.optional("slots")? {
+        Some(0) => return Err(fields.invalid("slots", "must be at least 1")),
+        slots => slots.unwrap_or(0),
+    };
+    let join = JoinPoolRequest {
+        pool,
+        lease: 0,
+        slots,
+        rejoin: fields.or_default("rejoin")?,
+        name: fields.or_default("name")?,
+        address: fields.or_default("address")?,
+        one: fields.or_default("one")?,
+    };
+    Ok(WorkerRequest {
+        join,
+        holder: holder(call, fields)?,
+        releases_on_exit: fields.or_default("release_on_exit")?,
+    })
+}
+
+fn holder(call: &Call, fields: &mut Fields) -> Result<String> {
+    let holder = fields.text("holder")?.unwrap_or_else(|| call.agent.local.node.name.clone());
+    if holder.len() > TEXT_BYTES_MAX { Err(fields.invalid("holder", too_long())) } else { Ok(holder) }
 }
 
 fn instance_request(call: &Call, name: &str, fields: &mut Fields) -> Result<InstanceRequest> {
@@ -191,11 +219,11 @@ pub(crate) async fn leader(call: Call) -> Result<Response> {
     events::respond(&call, stream::iter([Ok(Event::new(&first))]).chain(later))
 }
 
-fn login(call: &Call) -> Result<Arc<Login>> {
+pub(super) fn login(call: &Call) -> Result<Arc<Login>> {
     call.agent.logins.of(&call.headers)
 }
 
-fn hold(call: &Call) -> Result<Hold> {
+pub(super) fn hold(call: &Call) -> Result<Hold> {
     Hold::of_id(&call.path[0])
         .ok_or_else(|| Problem::invalid("the path must end with the field `hold` of a response"))
 }
@@ -206,6 +234,7 @@ fn describe(hold: &Hold) -> Json {
         json!({"lease": hold.lease.to_string(), "key": key, "ttl_ms": hold.ttl.as_millis() as u64});
     match &hold.subject {
         Subject::Lock { token, .. } => body["token"] = (*token).into(),
+        Subject::Worker { pool } => body["pool"] = pool.clone().into(),
         Subject::Instance(name) => body["id"] = name.id.clone().into(),
     }
     body

@@ -1,4 +1,5 @@
-//! The ID of a hold, as programs get it: `SECRET.TTL_MS.TOKEN.NAME`. The name is in base64. An instance has no token.
+//! The ID of a hold, as programs get it: `SECRET.TTL_MS.TOKEN.NAME`. The name is in base64. An instance has no token, and a worker has `pool`
+//! in its place.
 //!
 //! The ID of the lease is a hash of the secret, so nobody can make up a hold for another's lease. Changes to the other parts can mislead
 //! only their sender.
@@ -26,6 +27,7 @@ impl Hold {
     pub(crate) fn id(&self) -> String {
         let (token, name) = match &self.subject {
             Subject::Lock { name, token } => (token.to_string(), name.clone()),
+            Subject::Worker { pool } => ("pool".to_owned(), pool.clone()),
             Subject::Instance(name) => (String::new(), name.to_string()),
         };
         format!("{}.{}.{token}.{}", self.secret, self.ttl.as_millis(), BASE64_URL_SAFE_NO_PAD.encode(name))
@@ -36,6 +38,7 @@ impl Hold {
         let name = BASE64_URL_SAFE_NO_PAD.decode(name).ok()?;
         let subject = match token {
             "" => Subject::Instance(InstanceName::of_key(&name, "")?),
+            "pool" => Subject::Worker { pool: String::from_utf8(name).ok()? },
             token => Subject::Lock { name: String::from_utf8(name).ok()?, token: token.parse().ok()? },
         };
         Some(Hold::new(secret, Duration::from_millis(ttl_ms.parse().ok()?), subject))

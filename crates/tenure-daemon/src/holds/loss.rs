@@ -21,12 +21,15 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_millis(250);
 
 impl Hold {
     /// For a hold whose key or lease is gone. An instance must learn the cause, which decides whether it registers again.
-    pub(super) async fn loss(&self, client: &Client) -> Problem {
+    pub(crate) async fn loss(&self, client: &Client) -> Problem {
         let cause = Box::pin(self.find_cause(client));
         match self.subject {
             Subject::Instance(_) => cause.await.unwrap_or_else(Problem::from),
-            Subject::Lock { .. } => match timeout(LOOKUP_TIME_MAX, cause).await {
+            Subject::Lock { .. } | Subject::Worker { .. } => match timeout(LOOKUP_TIME_MAX, cause).await {
                 Ok(Ok(loss)) => loss,
+                _ if matches!(self.subject, Subject::Worker { .. }) => {
+                    lost("unknown", "the worker has left the pool", "")
+                }
                 _ => lost("unknown", "the lock is lost", ""),
             },
         }

@@ -1,5 +1,5 @@
-//! Takes a lock or lists an instance for a program. The agent renews the lease while the program waits, and then hands it over. If the
-//! future is dropped, the lease is released.
+//! Takes a lock, lists an instance or joins a pool for a program. The agent renews the lease while the program waits, and then hands it
+//! over. If the future is dropped, the lease is released.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use tenure_agent::services::{endpoint, instance::InstanceName, remote, value::Va
 use tenure_client::{
     Client, Deadline, LockError, Loss, Reason, Session,
     leases::{NewLease, random_secret},
+    pool::JoinPoolRequest,
     witness::{Proof, ReleaseToken},
 };
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -37,7 +38,14 @@ pub(crate) struct InstanceRequest {
     pub(crate) grace: Duration,
 }
 
-/// What locks and instances have in common.
+pub(crate) struct WorkerRequest {
+    /// It has no lease yet.
+    pub(crate) join: JoinPoolRequest,
+    pub(crate) holder: String,
+    pub(crate) releases_on_exit: bool,
+}
+
+/// What all kinds of holds have in common.
 pub(crate) struct Taker<'a> {
     agent: &'a Context,
     client: &'a Client,
@@ -139,6 +147,18 @@ impl<'a> Taker<'a> {
             loss = session.lost() => loss,
         };
         Err(self.lost_while_waiting(&session, loss).await)
+    }
+
+    pub(crate) async fn worker(&self, request: WorkerRequest) -> Result<Taken> {
+        let WorkerRequest { mut join, holder, releases_on_exit } = request;
+        let session =
+            self.granter(releases_on_exit).session(holder).ttl(self.ttl).holder_only().open().await?;
+        join.lease = session.id().0;
+        match self.client.join_pool(&join).await {
+            Ok(()) => Ok(self.hand_over(&session, Subject::Worker { pool: join.pool }, "")),
+            Err(error) if error.is_lease_not_found() => Err(Problem::unavailable(error)),
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn start_waiting(&self) -> Result<Option<OwnedSemaphorePermit>> {

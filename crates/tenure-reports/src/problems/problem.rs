@@ -98,6 +98,23 @@ pub enum Detail {
     JobUnreadable {
         error: String,
     },
+    /// `count` of the pool's `slots` have no holder, and are not reserved.
+    SlotsUnheld {
+        count: usize,
+        slots: u32,
+        workers: usize,
+    },
+    SlotsReserved {
+        count: usize,
+        slots: u32,
+    },
+    /// A worker has not ended its work on `count` slots. It was told first to stop that on `slot`.
+    SlotStuck {
+        slot: u32,
+        count: usize,
+        lease: String,
+        holder: String,
+    },
     SetUnreadable {
         error: String,
     },
@@ -151,6 +168,8 @@ kinds! {
     JobHung               "job_hung"                Critical;
     JobFailed             "job_failed"              Critical;
     JobUnreadable         "job_unreadable"          Critical;
+    SlotsUnheld           "slots_unheld"            Critical;
+    SlotStuck             "slot_stuck"              Critical;
     SetUnreadable         "set_unreadable"          Critical;
     ServiceFailing        "service_failing"         Critical;
     NodeFailing           "node_failing"            Critical;
@@ -161,6 +180,7 @@ kinds! {
     ServiceLate           "service_late"            Warning;
     ServiceWarning        "service_warning"         Warning;
     JobMissed             "job_missed"              Warning;
+    SlotsReserved         "slots_reserved"          Warning;
     LeaseLate             "lease_late"              Warning;
     ExpiryBurst           "expiry_burst"            Notice;
     LongQueue             "long_queue"              Notice;
@@ -230,6 +250,19 @@ fn sentence(name: &Text, detail: &Detail) -> String {
         JobMissed { count: 1 } => format!("job {name} has missed its last time"),
         JobMissed { count } => format!("job {name} has missed its last {count} times"),
         JobUnreadable { error } => format!("job {name} cannot be read: {error}"),
+        SlotsUnheld { workers: 0, slots, count } => {
+            format!("pool {name} has no worker, so {count} of {slots} slots have no holder")
+        }
+        SlotsUnheld { count, slots, .. } => format!("{count} of {slots} slots of pool {name} have no holder"),
+        SlotsReserved { count, slots } => {
+            format!("{count} of {slots} slots of pool {name} wait for a worker that has left")
+        }
+        SlotStuck { slot, count, lease, holder } => {
+            let more = if *count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+            format!(
+                "worker {holder} (lease {lease}) of pool {name} has not stopped its work on slot {slot}{more}"
+            )
+        }
         SetUnreadable { error } => format!("set {name} cannot be read: {error}"),
         MassExpiry { count, at, .. } | ExpiryBurst { count, at, .. } => {
             let shared = if name.0.is_empty() { String::new() } else { format!("; most share {name}") };

@@ -22,6 +22,7 @@ pub enum Area {
     Services,
     Nodes,
     Jobs,
+    Pools,
     Config,
     Leases,
     Locks,
@@ -52,7 +53,7 @@ pub enum Obstacle {
 impl Area {
     pub const ALL: &[Area] = {
         use Area::*;
-        &[Cluster, Services, Nodes, Jobs, Config, Leases, Locks, Events]
+        &[Cluster, Services, Nodes, Jobs, Pools, Config, Leases, Locks, Events]
     };
 
     /// The name in JSON and in metrics.
@@ -62,6 +63,7 @@ impl Area {
             Area::Services => "services",
             Area::Nodes => "nodes",
             Area::Jobs => "jobs",
+            Area::Pools => "pools",
             Area::Config => "config",
             Area::Leases => "leases",
             Area::Locks => "locks",

@@ -46,9 +46,8 @@ fn class(path: &str) -> Class {
         | ("Election", "Leader" | "Observe")
         | ("Leases", "List" | "ListQueues" | "Watch")
         | ("Caches", "ListPrefixes") => Class::Read,
-        ("KV", "Put" | "DeleteRange" | "Txn") | ("Lease" | "Leases" | "Caches" | "Lock" | "Election", _) => {
-            Class::Write
-        }
+        ("KV", "Put" | "DeleteRange" | "Txn")
+        | ("Lease" | "Leases" | "Caches" | "Lock" | "Election" | "Pools", _) => Class::Write,
         _ => Class::Admin,
     }
 }

@@ -415,7 +415,15 @@ impl Handle {
 
     /// Opens a watch stream. Dropping the returned [`WatchStream`] closes it with all its watches.
     pub(crate) fn watch(&self) -> (WatchStream, mpsc::UnboundedReceiver<WatchOutput>) {
-        let stream = StreamId(self.next_id());
+        self.open_watch(StreamId(self.next_id()))
+    }
+
+    /// The same for a task of the server. The metrics do not count this stream.
+    pub(crate) fn internal_watch(&self) -> (WatchStream, mpsc::UnboundedReceiver<WatchOutput>) {
+        self.open_watch(StreamId(StreamId::FIRST_INTERNAL.0 + self.next_id()))
+    }
+
+    fn open_watch(&self, stream: StreamId) -> (WatchStream, mpsc::UnboundedReceiver<WatchOutput>) {
         // Bounded by the hub: it sends no more to a watch than its credit.
         let (outputs, receiver) = mpsc::unbounded_channel();
         // If the loop has ended, the receiver ends at once.

@@ -7,6 +7,7 @@ use tenure_replica::Replica;
 use tenure_replica::timeline::Cursor;
 use tenure_state::command::RECEIPTS_FORMAT;
 use tenure_state::ids::Nanos;
+use tokio::sync::watch;
 
 use super::pressure::Pressure;
 
@@ -22,6 +23,9 @@ pub(crate) struct PublishedStatus {
     is_starting: AtomicBool,
     lacks_data: AtomicBool,
     do_locks_wait: AtomicBool,
+    /// Repeats `leadership`, whose lock would slow down each turn.
+    is_leader: AtomicBool,
+    leadership: watch::Sender<bool>,
     pub(crate) pressure: Pressure,
 }
 
@@ -39,6 +43,15 @@ impl PublishedStatus {
         self.lacks_data.store(!replica.has_data(), Ordering::Relaxed);
         self.do_locks_wait.store(replica.state().locks_wait_until().is_some(), Ordering::Relaxed);
         self.pressure.measure(replica.state());
+        let is_leader = replica.is_active_leader();
+        if self.is_leader.swap(is_leader, Ordering::Relaxed) != is_leader {
+            self.leadership.send_replace(is_leader);
+        }
+    }
+
+    /// See [`Replica::is_active_leader`].
+    pub(crate) fn leadership(&self) -> watch::Receiver<bool> {
+        self.leadership.subscribe()
     }
 
     /// The replicated clock that lease deadlines refer to. Local records about leases use it, so that they fit into the timeline of a lease.

@@ -2,7 +2,6 @@
 
 pub(super) mod auth;
 mod call_lease;
-mod claim_txns;
 pub(super) mod cluster;
 pub(super) mod election;
 mod from_proto;

@@ -21,7 +21,7 @@ static RECEIPTS: HeaderName = HeaderName::from_static("tenure-receipts");
 pub(super) static RECEIPT_COUNT: HeaderName = HeaderName::from_static("tenure-receipt-count");
 
 /// The methods that call [`Context::writer`].
-const METHODS: [&str; 25] = [
+const METHODS: [&str; 26] = [
     "/etcdserverpb.KV/Put",
     "/etcdserverpb.KV/DeleteRange",
     "/etcdserverpb.KV/Txn",
@@ -47,6 +47,7 @@ const METHODS: [&str; 25] = [
     "/tenure.v1.Leases/Break",
     "/tenure.v1.Caches/Allow",
     "/tenure.v1.Caches/Disallow",
+    "/tenure.v1.Pools/Set",
 ];
 
 pub(super) fn wants_count(headers: &HeaderMap) -> bool {

@@ -13,6 +13,9 @@ pub struct Supervise {
     /// Descriptor that reports the exit of the parent [default: never end its lease]
     #[arg(long)]
     pub parent: Option<i32>,
+    /// Descriptor of the pipe that counts the commands under the same lease
+    #[arg(long)]
+    pub tally: Option<i32>,
     /// How long processes may outlive the command [default: no limit]
     #[arg(long)]
     pub kill_leftovers_after_ms: Option<u64>,

@@ -95,11 +95,25 @@ impl Signals {
         // Remember them before handlers replace them.
         ignored();
         print::notes::detach()?;
-        let catch = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
-        let caught = passed_on().map(catch).collect::<io::Result<_>>()?;
+        let signals = Signals::of(passed_on())?;
         signal_hook::flag::register(Signal::INT.as_raw(), Arc::clone(&IS_INTERRUPTED))?;
         init::leave_signals_to_caller();
-        Ok(Signals(caught))
+        Ok(signals)
+    }
+
+    /// For one of several commands that run at once, after [`Signals::catch`]. Only the caller of that pauses this process on SIGTSTP.
+    pub fn for_one_of_many() -> io::Result<Signals> {
+        Signals::of(passed_on().filter(|signal| *signal != Signal::TSTP))
+    }
+
+    fn of(signals: impl Iterator<Item = Signal>) -> io::Result<Signals> {
+        let catch = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
+        signals.map(catch).collect::<io::Result<_>>().map(Signals)
+    }
+
+    /// Waits for a signal that asks to stop. Cancel-safe.
+    pub async fn next_stop(&mut self) -> Signal {
+        self.next_if(is_stop).await
     }
 
     /// Waits for a signal that would have ended this process. Cancel-safe.

@@ -30,7 +30,7 @@ use super::{
     kill::Killer,
     processes,
     protocol::{Deadline, Order, Report},
-    signals, sys,
+    signals, sys, tally,
     witness::{self, Parent},
 };
 use crate::{
@@ -49,6 +49,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(250);
 
 pub fn supervise(args: &Supervise, global: &Global) -> Result<()> {
     let parent = args.parent.map(sys::take_inherited).transpose()?.map(Parent);
+    let tally = args.tally.map(sys::take_inherited).transpose()?;
     print::notes::detach()?;
     os::adopt_orphans()?;
     let control = File::from(match args.control {
@@ -61,18 +62,23 @@ pub fn supervise(args: &Supervise, global: &Global) -> Result<()> {
     signal_hook::low_level::pipe::register(Signal::CHILD.as_raw(), on_exit)?;
 
     let mut supervisor = Supervisor { control, exits, deadline: None, token: None, status: None };
+    let mut other_commands = None;
     let status = if args.command.is_empty() {
+        other_commands = tally.map(|tally| thread::spawn(|| tally::have_all_ended(tally)));
         while supervisor.read_orders() {
             supervisor.sleep(None);
         }
         Ok(ExitStatus::default())
     } else {
-        supervisor.start(args).map(|command| supervisor.run(command, args))
+        let status = supervisor.start(args).map(|command| supervisor.run(command, args));
+        tally.into_iter().for_each(tally::count_end);
+        status
     };
     Report::Ended.write(&supervisor.control);
     if let Some(parent) = parent
         && let Some(token) = supervisor.abandoned_token()
         && parent.has_exited(&supervisor.control)
+        && other_commands.is_none_or(|counter| counter.join().unwrap_or(false))
     {
         witness::report_exit(global, token);
     }

@@ -6,7 +6,7 @@ use std::{
     ffi::OsString,
     fs::File,
     future::pending,
-    io::Write,
+    io::{self, Write},
     os::{
         fd::{AsRawFd, OwnedFd},
         unix::net,
@@ -24,7 +24,10 @@ use rustix::{
 use tenure_client::{Client, witness::ReleaseToken};
 use tokio::{io::AsyncWriteExt, net::UnixStream, process::Command, sync::watch, time::sleep};
 
-use super::protocol::Order;
+use super::{
+    protocol::Order,
+    tally::{self, Tally},
+};
 use crate::{exit::Failure, global::Global, os, print};
 
 /// The kernel closes the sockets of a process shortly before it reports the exit.
@@ -74,19 +77,29 @@ impl Witness {
     pub async fn during<T>(&self, wait: impl Future<Output = T>) -> T {
         let watch = async {
             sleep(WAIT_WITHOUT_WITNESS).await;
-            // If this fails, the TTL applies.
-            let _ = self.supervise_nothing().await;
-            pending().await
+            self.stand_by(None).await
         };
         tokio::select! {
             biased;
             done = wait => done,
-            never = watch => never,
+            never = watch => match never {},
         }
     }
 
+    /// For several commands at once. The future runs a supervisor without a command, which waits for all that have the tally.
+    pub fn for_many_commands(&self) -> io::Result<(Tally, impl Future<Output = Infallible>)> {
+        let (reader, writer) = io::pipe()?;
+        Ok((Tally(writer), self.stand_by(Some(reader.into()))))
+    }
+
     /// Dropping the future kills the supervisor, which would not wait for the end of a later command.
-    async fn supervise_nothing(&self) -> Result<Infallible> {
+    async fn stand_by(&self, tally: Option<OwnedFd>) -> Infallible {
+        // If this fails, the TTL applies.
+        let _ = self.supervise_nothing(tally).await;
+        pending().await
+    }
+
+    async fn supervise_nothing(&self, tally: Option<OwnedFd>) -> Result<Infallible> {
         let mut tokens = self.tokens.subscribe();
         let order = |token| Order { deadline: None, token }.to_bytes();
         let (mut ours, theirs) = net::UnixStream::pair()?;
@@ -96,8 +109,9 @@ impl Witness {
         let mut command = Command::new(os::own_program());
         command.arg("supervise").stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
         let own_process = self.add_args(&mut command);
+        let tally = tally.map(|end| tally::pass(end, &mut command)).transpose()?;
         let _supervisor = command.process_group(0).kill_on_drop(true).spawn()?;
-        drop((command, own_process));
+        drop((command, own_process, tally));
         loop {
             tokens.changed().await?;
             let token = *tokens.borrow_and_update();

@@ -276,6 +276,9 @@ pub struct Features {
     /// Take part in this election. It has the same keys as a lock
     #[arg(long, value_name = "NAME", value_parser = resource())]
     pub election: Vec<OsString>,
+    /// Work in this pool, change it, and follow who holds its slots
+    #[arg(long, value_name = "NAME")]
+    pub pool: Vec<String>,
     /// Create, read and end the web sessions of this namespace
     #[arg(long, value_name = "NAME")]
     pub session_namespace: Vec<String>,
@@ -285,7 +288,7 @@ pub struct Features {
     /// Run an agent that serves Consul's KV store, sessions and nodes
     #[arg(long)]
     pub consul: bool,
-    /// List and read all services, sets or jobs
+    /// List and read all services, sets, jobs or pools
     #[arg(long, value_name = "KIND", value_enum, value_delimiter = ',')]
     pub list: Vec<Listed>,
 }
@@ -298,6 +301,8 @@ pub enum Listed {
     Config,
     #[value(aliases = ["jobs", "cron"])]
     Job,
+    #[value(alias = "pools")]
+    Pool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -4,7 +4,7 @@ use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Server", &["dev", "serve", "agent", "console"]),
-    ("Lease and lock", &["lease", "lock", "elect", "explain", "events"]),
+    ("Lease and lock", &["lease", "lock", "elect", "pool", "explain", "events"]),
     ("Application", &["service", "config", "cron", "session", "cache", "xds"]),
     ("Key", &["put", "get", "del", "txn", "watch", "compact"]),
     (

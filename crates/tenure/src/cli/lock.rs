@@ -105,7 +105,7 @@ pub struct Hold {
 /// A shorter TTL would leave no time to stop the command.
 const TTL_MIN: Duration = Duration::from_secs(1);
 
-fn ttl(text: &str) -> Result<Duration, String> {
+pub(super) fn ttl(text: &str) -> Result<Duration, String> {
     match duration::parse(text)? {
         ttl if ttl < TTL_MIN => Err("must be at least 1s".into()),
         ttl => Ok(ttl),

@@ -23,6 +23,7 @@ use crate::{
     print::Out,
 };
 
+pub(super) use self::hold::command_under;
 use self::wait::Kind;
 
 pub async fn lock(client: &Client, witness: &Witness, command: Lock, out: &mut Out) -> Result<()> {

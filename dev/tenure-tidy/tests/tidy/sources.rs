@@ -13,6 +13,10 @@ const LONGER: &[(&str, usize)] = &[];
 /// measure, wait or show times, and make no decisions about leases with them.
 const CLOCKS: &[(&str, &str)] = &[
     ("crates/tenure-server/src/server/assembly.rs", "how long the server has run"),
+    (
+        "crates/tenure-server/src/edge/tenure/pools/balancer.rs",
+        "how long the slots of a worker have waited for it",
+    ),
     ("dev/tenure-testkit/src/search/cli.rs", "how long the search has run"),
     ("dev/tenure-testkit/src/member/disk.rs", "simulated time"),
     ("dev/tenure-testkit/src/member/peers.rs", "simulated time"),

@@ -28,10 +28,10 @@ use tokio::time::sleep;
 use tonic::{Code, Status};
 
 use super::call_lease;
-use super::claim_txns::{created, delete, if_created, put, rewritten, unless, withdrawal};
 use super::waiting_call;
 use crate::calls::caller::Caller;
 use crate::driver::handle::{self, Handle};
+use crate::edge::claim_txns::{created, delete, if_created, put, rewritten, unless, withdrawal};
 use crate::edge::errors::Invalid;
 use crate::edge::{Context, errors};
 use crate::telemetry::audit::{Access, Subject};

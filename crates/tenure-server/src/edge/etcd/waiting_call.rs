@@ -21,8 +21,8 @@ use tenure_state::refusal::Refusal;
 use tenure_state::waiter::Marker;
 use tokio::time::sleep;
 
-use super::claim_txns::{unless, withdrawal};
 use crate::driver::handle::Handle;
+use crate::edge::claim_txns::{unless, withdrawal};
 
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 /// It counts from the last renewal, which can be 3 s before the crash. The retry then needs up to a second to renew.

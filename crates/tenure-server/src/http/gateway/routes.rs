@@ -65,7 +65,7 @@ const ETCD: [(&str, &str); 52] = [
 ];
 
 /// Paths below `/tenure/v1/`.
-const TENURE: [(&str, &str); 20] = [
+const TENURE: [(&str, &str); 23] = [
     ("leases/grant", "/tenure.v1.Leases/Grant"),
     ("leases/grantreserved", "/tenure.v1.Leases/GrantReserved"),
     ("leases/grantholderonly", "/tenure.v1.Leases/GrantHolderOnly"),
@@ -84,6 +84,9 @@ const TENURE: [(&str, &str); 20] = [
     ("clients/identify", "/tenure.v1.Clients/Identify"),
     ("events/list", "/tenure.v1.Events/List"),
     ("events/lastchange", "/tenure.v1.Events/LastChange"),
+    ("pools/set", "/tenure.v1.Pools/Set"),
+    ("pools/join", "/tenure.v1.Pools/Join"),
+    ("pools/release", "/tenure.v1.Pools/Release"),
     ("upgrades/status", "/tenure.v1.Upgrades/Status"),
     ("upgrades/finish", "/tenure.v1.Upgrades/Finish"),
 ];

@@ -33,7 +33,7 @@ impl Kind {
 }
 
 /// All methods, with their kinds. Calls of other methods are not counted, so that clients cannot add metrics with invented names.
-pub(crate) const METHODS: [(&str, Kind); 71] = {
+pub(crate) const METHODS: [(&str, Kind); 74] = {
     use Kind::{BidiStream, ServerStream, Unary};
     [
         ("/etcdserverpb.KV/Range", Unary),
@@ -103,6 +103,9 @@ pub(crate) const METHODS: [(&str, Kind); 71] = {
         ("/tenure.v1.Clients/Identify", Unary),
         ("/tenure.v1.Events/List", Unary),
         ("/tenure.v1.Events/LastChange", Unary),
+        ("/tenure.v1.Pools/Set", Unary),
+        ("/tenure.v1.Pools/Join", Unary),
+        ("/tenure.v1.Pools/Release", Unary),
         ("/tenure.v1.Upgrades/Status", Unary),
         ("/tenure.v1.Upgrades/Finish", Unary),
         ("/grpc.health.v1.Health/Check", Unary),

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::nested;
 use crate::{
-    child::{Child, Leftovers, Signals, Witness},
+    child::{Child, Leftovers, Options, Signals, Witness},
     exit::{self, Failure},
     print::{self, shown},
 };
@@ -92,12 +92,17 @@ pub async fn hold(
 }
 
 async fn start(name: &Bytes, lock: &Lock, command: &[OsString], witness: &Witness) -> Result<Child> {
-    let session = lock.session().clone();
     // While the lock is at risk, the command would be stopped at once.
-    while !matches!(session.state(), SessionState::Held { .. }) {
+    while !matches!(lock.session().state(), SessionState::Held { .. }) {
         sleep(RENEWAL_POLL_INTERVAL).await;
     }
-    let mut options = Child::options(command, Leftovers::Await).witness(witness);
+    command_under(name, lock, command).witness(witness).start().await
+}
+
+/// A command that has the variables of the lock, and is killed before the lock can expire.
+pub fn command_under<'a>(name: &[u8], lock: &Lock, command: &'a [OsString]) -> Options<'a> {
+    let session = lock.session().clone();
+    let mut options = Child::options(command, Leftovers::Await);
     for (variable, value) in nested::environment(name, lock) {
         options = options.env(variable, value);
     }
@@ -106,7 +111,7 @@ async fn start(name: &Bytes, lock: &Lock, command: &[OsString], witness: &Witnes
         let ttl = session.ttl();
         session.remaining().saturating_sub(ttl / KILL_TTL_DIVISOR).min(ttl / PAUSE_TTL_DIVISOR)
     };
-    options.deadline(time_left).start().await
+    options.deadline(time_left)
 }
 
 /// After a pause of this process, the reports of the supervisor are read first. They tell whether the command still runs.

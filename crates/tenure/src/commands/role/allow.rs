@@ -60,6 +60,7 @@ async fn needed(client: &Client, features: &Features, access: Type) -> Result<Pe
             Listed::Service => services::key_ranges(None)?,
             Listed::Config => config::key_ranges(None)?,
             Listed::Job => cron::key_ranges(None)?,
+            Listed::Pool => vec![tenure_client::pool::key_range(None)?],
         });
     }
     read.extend(features.node.iter().map(|name| services::node_key_ranges(name).1));
@@ -73,7 +74,7 @@ async fn needed(client: &Client, features: &Features, access: Type) -> Result<Pe
 }
 
 fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
-    let Features { service, config, job, lock, election, session_namespace, node, consul, list: _ } =
+    let Features { service, config, job, lock, election, pool, session_namespace, node, consul, list: _ } =
         features;
     let mut keys = Vec::new();
     for name in service {
@@ -87,6 +88,9 @@ fn used_keys(features: &Features) -> Result<Vec<KeyRange>> {
     }
     for name in lock.iter().chain(election) {
         keys.extend(lock_key_ranges(name.as_encoded_bytes()));
+    }
+    for name in pool {
+        keys.push(tenure_client::pool::key_range(Some(name))?);
     }
     for name in session_namespace {
         keys.push(web_session::namespace_key_range(name)?);

@@ -1,4 +1,4 @@
-//! The transactions with which the Lock and Election services change a claim. Each applies only to the key with a given fencing token.
+//! The transactions with which the Lock, Election and Pools services change a claim. Each applies only to the key with a given fencing token.
 
 use bytes::Bytes;
 use tenure_state::command::{Compare, CompareResult, CompareTarget, DeleteRange, Op, Put, PutLease, Txn};
