@@ -109,6 +109,20 @@ def test_a_restarted_agent_learns_the_leases_again_and_ignores_a_pause(servers, 
 
 
 @pytest.mark.through_agent
+def test_the_slots_of_a_crashed_worker_pass_on(servers, start, agent, languages, name):
+    workers = [start(each, *OPTION, wrapper=agent.wrapper) for each in languages]
+    leases = []
+    for worker in workers:
+        worker.call("pool_work", pool=f"{name}-{worker}", slots=1, ttl_ms=HOUR_MS)
+        worker.expect("slot_started")
+        leases += servers.queue(f"/pools/{name}-{worker}/slots/0")
+    agent.wait_until_watching(len(workers))
+    for worker in workers:
+        worker.crash()
+    wait_for_exits(servers, leases)
+
+
+@pytest.mark.through_agent
 def test_a_lock_that_close_leaves_to_expire_stays_although_the_agent_hangs(servers, start, agent, languages, name):
     leaders = [start(each, *OPTION, "--close-timeout-ms", "200", wrapper=agent.wrapper) for each in languages]
     leases = []

@@ -40,6 +40,19 @@ mod locks {
     pub async fn send_mails(token: i64) {}
 }
 
+mod pools {
+    pub async fn process_next_order(partition: u32, token: i64) {}
+    pub async fn hand_out(id: u64) {}
+
+    pub fn customer_id() -> u32 {
+        0
+    }
+
+    pub fn ms_since_2026() -> u64 {
+        0
+    }
+}
+
 mod services {
     pub use tenure_agent::services::*;
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use tenure_client::{Lock, SessionOptions, StopSignal};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
-use super::{flag, now_ns, print};
+use super::{now_ns, print};
 
 #[derive(Default)]
 pub struct Leaders {
@@ -15,11 +15,7 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    pub fn start(&mut self, mut options: SessionOptions, name: String, linger: Duration) {
-        if let Some(timeout_ms) = flag("--close-timeout-ms") {
-            options =
-                options.close_timeout(Duration::from_millis(timeout_ms.parse().expect("it is a number")));
-        }
+    pub fn start(&mut self, options: SessionOptions, name: String, linger: Duration) {
         let mut is_shut_down = self.is_shut_down.subscribe();
         self.loops.spawn_local(async move {
             let shutdown = is_shut_down.wait_for(|is_shut_down| *is_shut_down);

@@ -1,6 +1,7 @@
 //! Lets the scenarios that test all client libraries drive this one. `clients/scenarios/README.md` has the protocol.
 
 mod leaders;
+mod pools;
 mod recipes;
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
@@ -8,7 +9,7 @@ use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 use serde_json::{Value, json};
 use tenure_client::{
     Cache, Client, ClientError, Get, Grant, Lock, LockError, LockRequest, Login, Loss, Notice, Options, Pem,
-    Put, Reason, Session, Tls, Txn, Watch, Watcher,
+    Put, Reason, Session, SessionOptions, Tls, Txn, Watch, Watcher,
     leases::{Cause, KeyValue, ListRequest, NewLease},
 };
 use tokio::{
@@ -18,7 +19,7 @@ use tokio::{
 };
 use tonic::Code;
 
-use self::{leaders::Leaders, recipes::Recipes};
+use self::{leaders::Leaders, pools::Pools, recipes::Recipes};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), ClientError> {
@@ -31,6 +32,7 @@ async fn main() -> Result<(), ClientError> {
         leases: HashMap::new(),
         cache: None,
         leaders: Leaders::default(),
+        pools: Pools::default(),
     };
     LocalSet::new().run_until(serve(driver)).await;
     Ok(())
@@ -73,6 +75,13 @@ fn connect() -> Result<Client, ClientError> {
     match flag("--user").zip(flag("--password")) {
         Some((user, password)) => client.with_login(Login::password(user, password)),
         None => Ok(client),
+    }
+}
+
+fn with_close_timeout(options: SessionOptions) -> SessionOptions {
+    match flag("--close-timeout-ms") {
+        Some(ms) => options.close_timeout(Duration::from_millis(ms.parse().expect("it is a number"))),
+        None => options,
     }
 }
 
@@ -120,6 +129,7 @@ struct Driver {
     leases: HashMap<i64, Grant>,
     cache: Option<Cache>,
     leaders: Leaders,
+    pools: Pools,
     recipes: Recipes,
 }
 
@@ -157,7 +167,8 @@ impl Driver {
                 self.session().resize(name, command["permits"].as_u64().unwrap_or_default() as usize).await?
             }
             "lead" => {
-                self.leaders.start(self.client.session("driver").ttl(time("ttl_ms")), name, time("linger_ms"))
+                let options = with_close_timeout(self.client.session("driver").ttl(time("ttl_ms")));
+                self.leaders.start(options, name, time("linger_ms"));
             }
             "shutdown" => self.shut_down().await,
             "reenter" => {
@@ -231,6 +242,9 @@ impl Driver {
                 let filled = cache.get_or_fill(text("key"), time("ttl_ms"), fill).await?;
                 return Ok(json!({"value": String::from_utf8_lossy(&filled.value)}));
             }
+            "pool_work" | "slot_finish" | "slot_put" | "pool_set" | "pool_holders" => {
+                return self.pools.run(&self.client, command).await;
+            }
             _ => return self.recipes.run(command).await,
         }
         Ok(json!({}))
@@ -239,6 +253,7 @@ impl Driver {
     /// What closing a client does in the other libraries. Leases that cannot be released expire.
     async fn shut_down(&mut self) {
         self.leaders.shut_down().await;
+        self.pools.shut_down().await;
         let _ = self.recipes.flush().await;
         if let Some(cache) = self.cache.clone() {
             let _ = cache.close().await;
