@@ -19,6 +19,7 @@ import { lease } from './pages/lease.js';
 import { leases } from './pages/leases.js';
 import { lock, locks } from './pages/locks.js';
 import { overview } from './pages/overview.js';
+import { pool, pools } from './pages/pools.js';
 import { search } from './pages/search.js';
 import { service, services } from './pages/services.js';
 import { sessions } from './pages/sessions.js';
@@ -40,6 +41,8 @@ const PAGES = new Map(
     lease,
     locks,
     lock,
+    pools,
+    pool,
     services,
     service,
     config: sets,

@@ -12,7 +12,19 @@ const [empty, full] = [await Cluster.start(), await start()];
 test('each empty page shows a command that fills it', async (t) => {
   const page = await open(t, await empty.console());
   // Later pages must still be empty after the commands of earlier ones.
-  const views = ['keys', '', 'leases', 'locks', 'leases?state=waiting', 'leases?state=late', 'services', 'config', 'jobs', 'sessions'];
+  const views = [
+    'keys',
+    '',
+    'leases',
+    'locks',
+    'leases?state=waiting',
+    'leases?state=late',
+    'services',
+    'config',
+    'jobs',
+    'sessions',
+    'pools',
+  ];
   for (const view of views) {
     await go(page, view);
     const command = page.locator('.empty .command code').first();
@@ -27,7 +39,7 @@ test('each empty page shows a command that fills it', async (t) => {
 
 test('no sample command contains a real name', async (t) => {
   const page = await open(t, await empty.console());
-  for (const view of ['keys?prefix', 'key?key', 'lock?name', 'service?name', 'set?name', 'job?name', 'sessions?user']) {
+  for (const view of ['keys?prefix', 'key?key', 'lock?name', 'service?name', 'set?name', 'job?name', 'pool?name', 'sessions?user']) {
     await go(page, `${view}=precious`);
     assert.doesNotMatch((await page.locator('.empty .command').allTextContents()).join(), /precious/, view);
   }
@@ -43,7 +55,7 @@ test('each page shows a command that prints the same data', async (t) => {
     await visit(page, view);
     return cluster.shell(await page.locator('.same code').textContent()).output();
   };
-  const same = new Set(['waiter', 'crashed', 'locks/orders', 'web', 'web-1', 'shop', 'report', 'motto']);
+  const same = new Set(['waiter', 'crashed', 'locks/orders', 'web', 'web-1', 'shop', 'report', 'motto', 'ids', 'steady']);
   for (const [view, text] of pages) {
     const output = await printed([view, text]);
     if (same.has(text) && !view.startsWith('search')) assert.ok(output.includes(text), `${view}: ${output}`);

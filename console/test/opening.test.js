@@ -97,7 +97,7 @@ test('on etcd, the console works, and says which details need Tenure', async (t)
   await cluster.json('config', 'set', 'shop', 'workers', '4');
   const page = await open(t, await cluster.console(), '');
   await see(page, /Connected · etcd 3\./);
-  for (const view of ['', 'events', 'leases', `lease?id=${id}`, 'locks', 'sessions']) {
+  for (const view of ['', 'events', 'leases', `lease?id=${id}`, 'locks', 'pools', 'sessions']) {
     await go(page, view);
     await see(page.locator('.view'), /needs? Tenure/);
   }

@@ -125,6 +125,7 @@ test('the parameters of a URL stay text', async (t) => {
     'service?name',
     'set?name',
     'job?name',
+    'pool?name',
     'sessions?user',
     'keys?page',
   ];
@@ -132,7 +133,19 @@ test('the parameters of a URL stay text', async (t) => {
     await go(page, `${view}=${encodeURIComponent(RAW)}`);
     await showsAsText(page, page.locator('.same'), 'tenure');
   }
-  for (const view of ['lease', 'lock', 'service', 'set', 'job', 'key', 'service?name=..', 'set?name=%25', 'lease?id=.'])
+  for (const view of [
+    'lease',
+    'lock',
+    'service',
+    'set',
+    'job',
+    'pool',
+    'pool?name=.',
+    'key',
+    'service?name=..',
+    'set?name=%25',
+    'lease?id=.',
+  ])
     await go(page, view);
   await go(page, 'constructor');
   await see(page, 'There is no such page.');

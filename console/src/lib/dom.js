@@ -6,8 +6,8 @@ import { keyOf, steady } from './steady.js';
 /** @typedef {Array<Child>} Children */
 /** @typedef {Record<string, string | number | boolean | null | undefined | ((event: any) => unknown)>} Attributes */
 
-const SVG = new Set(['svg', 'path', 'line']);
-const HANDLERS = /** @type {const} */ (['onclick', 'onsubmit', 'oninput']);
+const SVG = new Set(['svg', 'path', 'line', 'pattern']);
+const HANDLERS = /** @type {const} */ (['onclick', 'onsubmit', 'oninput', 'onkeydown']);
 
 /**
  * @param {string} name A tag with its classes, such as `td.number`.

@@ -30,6 +30,14 @@
  * @typedef {{token: number, lease: string, holder?: string, until_revision: ?number, from: ?string, until: ?string, end: ?End,
  *   broken?: Broken}} Held
  */
+/**
+ * @typedef {{name: string, slot_count: number, held_count: number, reserved_count: number, worker_count: number, return_delay_ms: number,
+ *   is_for_ids: boolean}} PoolSummary
+ */
+/** @typedef {PoolSummary & {workers: PoolWorker[], slots: Slot[]}} Pool */
+/** @typedef {{lease: string, holder: string, name: ?string, address: string, state: string, slot_count: number}} PoolWorker */
+/** @typedef {'held' | 'stopping' | 'locked' | 'reserved' | 'free'} SlotState */
+/** @typedef {{slot: number, state: SlotState, lease?: string, token?: number, reserved_for?: string}} Slot */
 /** @typedef {{service: string, healthy: number, critical: number, late: number, maintenance: number}} Service */
 /**
  * @typedef {{service: string, id: string, state: string, address: string, port?: number, tags: string[], meta: Record<string, string>,

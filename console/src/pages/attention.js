@@ -46,7 +46,7 @@ function row(problem, readAt) {
   const { area, target, title, detail } = WORDINGS[kind](problem, readAt);
   return h(
     'li',
-    { 'data-key': JSON.stringify([kind, name, lease?.id, at]) },
+    { 'data-key': JSON.stringify([kind, name, lease?.id ?? lease, at]) },
     h('span', {}, badge(toneOf(problem), area)),
     h('a', { href: target }, title ?? data(name)),
     h('span.muted', {}, dotted(detail, at && time(at))),
@@ -65,6 +65,16 @@ const ofHealth = (problem) =>
 
 /** @param {Fact} problem @param {Child} detail */
 const ofJob = ({ name }, detail) => ({ area: t('Job'), target: href('job', { name }), detail });
+
+/** @param {Fact} problem @param {Child} detail */
+const ofPool = ({ name, slot, lease }, detail) => ({
+  area: t('Pool'),
+  target: href('pool', { name, slot: slot?.toString(), worker: lease }),
+  detail,
+});
+
+/** @param {Fact} problem */
+const slotCounts = (problem) => ({ count: count(problem.count), all: count(problem.slots) });
 
 /** @param {Fact} one */
 const ofExpiries = (one) => ({
@@ -115,6 +125,17 @@ const WORDINGS = {
   job_hung: (one) => ofJob(one, t('a run hangs')),
   job_missed: (one) => ofJob(one, t('missed: {count}', { count: count(one.count) })),
   job_unreadable: (one) => ofJob(one, t('unreadable')),
+  slots_unheld: (one) => ofPool(one, dotted(t('{count} of {all} slots have no holder', slotCounts(one)), !one.workers && t('no worker'))),
+  slots_reserved: (one) => ofPool(one, t('{count} of {all} slots wait for a worker that has left', slotCounts(one))),
+  slot_stuck: (one) =>
+    ofPool(
+      one,
+      dotted(
+        data(one.holder || one.lease),
+        t('has not stopped its work on slot {slot}', { slot: one.slot }),
+        one.count > 1 && t('{count} more', { count: count(one.count - 1) }),
+      ),
+    ),
   set_unreadable: ({ name }) => ({ area: t('Set'), target: href('set', { name }), detail: t('unreadable') }),
   mass_expiry: ofExpiries,
   expiry_burst: ofExpiries,
@@ -134,6 +155,7 @@ function notes(unchecked) {
     services: t('Services'),
     nodes: t('Nodes'),
     jobs: t('Jobs'),
+    pools: t('Pools'),
     config: t('Configuration'),
     leases: t('Leases'),
     locks: t('Locks'),

@@ -22,6 +22,7 @@ const sections = () => [
   [['events'], t('Events'), 'M4 5h.1M8 5h9M4 10h.1M8 10h9M4 15h.1M8 15h9'],
   [['leases', 'lease'], t('Leases'), 'M10 3a7 7 0 1 0 0 14a7 7 0 0 0 0-14M10 6v4l2.5 2'],
   [['locks', 'lock'], t('Locks'), 'M5 9h10v8H5zM7 9V6a3 3 0 0 1 6 0v3'],
+  [['pools', 'pool'], t('Pools'), 'M3 3h5.5v5.5H3zM11.5 3H17v5.5h-5.5zM3 11.5h5.5V17H3zM11.5 11.5H17V17h-5.5z'],
   [['services', 'service'], t('Services'), 'M3 4h14v5H3zM3 11h14v5H3zM6 6.5h.1M6 13.5h.1'],
   [['config', 'set'], t('Configuration'), 'M3 6h14M3 14h14M7 3.5v5M13 11.5v5'],
   [['jobs', 'job'], t('Jobs'), 'M3 5h14v12H3zM3 9h14M7 3v3M13 3v3'],

@@ -89,7 +89,7 @@ export class Cluster {
   }
 
   async gateway(route, request) {
-    const api = route.startsWith('leases/') ? 'tenure/v1' : 'v3';
+    const api = /^(leases|pools)\//.test(route) ? 'tenure/v1' : 'v3';
     const response = await fetch(`${this.members[0].url}/${api}/${route}`, { method: 'POST', body: JSON.stringify(request) });
     if (!response.ok) throw new Error(`${route}: ${await response.text()}`);
     return response.json();

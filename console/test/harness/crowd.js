@@ -2,6 +2,7 @@
 
 import { consulPut } from './api.js';
 import { base64 } from './cluster.js';
+import { join } from './pool.js';
 
 export const numbers = (count) => Array.from({ length: count }, (_, number) => number);
 
@@ -60,6 +61,7 @@ export async function crowd(cluster, agent) {
   await cluster.json('cache', 'allow', `registry/production/${TEAM}/`);
   await cluster.strictAgent('--node', 'ip-10-42-17-1.eu-central-1.compute.internal');
   await cluster.spawn('cron', 'run', TEAM, '--every', '0,15,30,45 3 1 1 *', '--host', pod(1), '--', 'true').prints(/runs next/);
+  const worker = await join(cluster, TEAM, { slots: 65_536, one: true, holder: pod(1), name: pod(2), address: `${pod(3)}:8080` });
   const hex = (id) => BigInt(id).toString(16).padStart(16, '0');
   return [
     ['?all=1', `${TEAM}-9`],
@@ -70,6 +72,7 @@ export async function crowd(cluster, agent) {
     ['leases?state=waiting', 'ledger_2026'],
     [`lease?id=${hex(ids[0])}`, 'Frankfurt'],
     [`lock?name=${LOCK}`, 'Frankfurt'],
+    [`pool?name=${TEAM}&slot=65535&worker=${hex(worker)}`, 'checkout'],
     [`service?name=${TEAM}`, 'exhausted'],
     [`set?name=${TEAM}`, 'Frankfurt'],
     [`job?name=${TEAM}`, 'checkout'],

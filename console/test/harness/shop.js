@@ -1,6 +1,7 @@
 // A cluster with something on every page, and the lists of all pages and dialogs.
 
 import { dialog, go, press, see, submit } from './browser.js';
+import { poolInAllStates } from './pool.js';
 import { until } from './processes.js';
 
 /** Long names without spaces are the hardest for the layout. */
@@ -14,6 +15,7 @@ export async function fill(cluster) {
     cluster.json('lease', 'grant', '100ms', '--grace', '1h', '--holder', 'slow'),
     cluster.grant('--holder', 'child', '--parent', holder),
     cluster.grant('--on', `locks/${LONG}`),
+    poolInAllStates(cluster, 'ids', LONG),
     cluster.register('web', 'web-1', '--tag', LONG),
     cluster.register('web', `web-${LONG}`),
     cluster.json('session', 'create', 'alice', '--namespace', 'payroll'),
@@ -44,6 +46,8 @@ export async function fill(cluster) {
     [`lease?id=${expired.id}`, 'Timeline'],
     ['locks', 'locks/orders'],
     ['lock?name=locks/orders', 'waiter'],
+    ['pools', 'ids'],
+    ['pool?name=ids&slot=1', 'steady'],
     ['services', 'web'],
     ['service?name=web', 'web-1'],
     ['config', 'shop'],
