@@ -22,6 +22,11 @@ export function checkName(name: string): string {
   return name;
 }
 
+/** For a URL. */
+export function encodeName(name: string): string {
+  return encodeURIComponent(checkName(name));
+}
+
 /** Whole milliseconds. `Infinity` is valid only if it is the default. */
 export function duration(name: string, value: number | undefined, byDefault: number): number {
   if (value === undefined || value === byDefault) return byDefault;

@@ -10,8 +10,10 @@ import { ClosedError, InvalidArgumentError } from './errors.ts';
 import { Follower } from './follower.ts';
 import { lead, type LeadOptions, type Work } from './leader_loop.ts';
 import { acquire, type Lock, type LockOptions } from './lock.ts';
+import { type PoolSettings, runWorker, setPool, type WorkOptions } from './pool.ts';
 import { type RegisterOptions, Registration } from './registration.ts';
 import * as sources from './sources.ts';
+import type { SlotWork } from './term.ts';
 import { TIMER_MAX } from './time.ts';
 import { Transport } from './transport.ts';
 
@@ -34,7 +36,7 @@ export interface ClientOptions {
   releaseOnExit?: boolean | undefined;
   /** The limit for one request, in milliseconds. It does not limit the wait for a lock. The default is 6,000. */
   requestTimeout?: number | undefined;
-  /** How long `close` waits for the release of locks, in milliseconds. The default is 10,000. */
+  /** How long `close` waits for the release of locks and for the work on slots, in milliseconds. The default is 10,000. */
   closeTimeout?: number | undefined;
   /** The default is `console`. */
   logger?: Logger | undefined;
@@ -44,7 +46,6 @@ export interface ClientOptions {
 export class Client implements AsyncDisposable {
   readonly #context: Context;
   readonly #closing = new AbortController();
-  readonly #closeTimeout: number;
 
   constructor(options: ClientOptions = {}) {
     checkOptions(options, ['agent', 'agentToken', 'login', 'tls', 'holder', 'releaseOnExit', 'requestTimeout', 'closeTimeout', 'logger']);
@@ -54,12 +55,12 @@ export class Client implements AsyncDisposable {
     if (typeof (options.releaseOnExit ?? false) !== 'boolean') throw new InvalidArgumentError('the option releaseOnExit must be a boolean');
     const logger = options.logger ?? console;
     if (typeof logger.warn !== 'function') throw new InvalidArgumentError('the option logger must have the method warn');
-    this.#closeTimeout = Math.min(duration('closeTimeout', options.closeTimeout, CLOSE_TIMEOUT), TIMER_MAX);
     this.#context = {
       transport: new Transport(agent, options.tls, agentToken, options.login && authorization(options.login)),
       holder: options.holder ?? `${program}@${hostname()}`.toWellFormed(),
       releaseOnExit: options.releaseOnExit ?? false,
       requestTimeout: duration('requestTimeout', options.requestTimeout, REQUEST_TIMEOUT),
+      closeTimeout: Math.min(duration('closeTimeout', options.closeTimeout, CLOSE_TIMEOUT), TIMER_MAX),
       logger,
       closing: this.#closing.signal,
       open: new Set(),
@@ -85,6 +86,25 @@ export class Client implements AsyncDisposable {
     return await Follower.start(this.#context, sources.leader(name), options.signal);
   }
 
+  /**
+   * Joins a pool, and runs the work for each slot that this worker gets. A slot passes on after `slot.signal` has aborted and its work has
+   * ended. Work that ends before that starts again. The worker ends if `signal` aborts, if the client closes, or if it cannot join.
+   */
+  work(pool: string, work: SlotWork, options: WorkOptions = {}): Promise<void> {
+    return runWorker(this.#context, pool, work, options);
+  }
+
+  /** Follows the holder of each slot of a pool, which is `null` while there is none. The list is empty if the pool does not exist. */
+  async followPool(pool: string, options: sources.FollowOptions = {}): Promise<Follower<readonly (sources.SlotHolder | null)[]>> {
+    checkOptions(options, ['signal']);
+    return await Follower.start(this.#context, sources.holders(pool), options.signal);
+  }
+
+  /** Creates or changes a pool. Settings that are left out stay as they are. */
+  setPool(pool: string, settings: PoolSettings): Promise<void> {
+    return setPool(this.#context, pool, settings);
+  }
+
   /** Registers an instance. During an outage, it returns after the first attempt, and goes on in the background. */
   register(service: string, options: RegisterOptions = {}): Promise<Registration> {
     return Registration.start(this.#context, service, options);
@@ -105,13 +125,13 @@ export class Client implements AsyncDisposable {
     return await Follower.start(this.#context, sources.config<T>(set), options.signal);
   }
 
-  /** Ends all waits, followers and registrations, and aborts the signals of all locks. Locks that are not released in time expire. */
+  /** Ends all waits, followers, workers and registrations, and aborts all signals. Locks and slots that are not released in time expire. */
   async close(): Promise<void> {
     this.#closing.abort(new ClosedError('the client is closed'));
-    const { open } = this.#context;
+    const { open, closeTimeout } = this.#context;
     for (const one of open) one.stop?.(this.#closing.signal.reason);
     const { promise: timeout, resolve } = Promise.withResolvers<true>();
-    const timer = setTimeout(resolve, this.#closeTimeout, true);
+    const timer = setTimeout(resolve, closeTimeout, true);
     // A lock that arrives now adds its release.
     while (open.size > 0) {
       if ((await Promise.race([Promise.all(Array.from(open, (one) => one.ended)), timeout])) === true) break;

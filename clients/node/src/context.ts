@@ -1,5 +1,6 @@
 // What all parts of a client share.
 
+import { LostError } from './errors.ts';
 import type { Transport } from './transport.ts';
 
 /** `console`, and the loggers of pino and winston, have this method. */
@@ -12,10 +13,11 @@ export interface Context {
   readonly holder: string;
   readonly releaseOnExit: boolean;
   readonly requestTimeout: number;
+  readonly closeTimeout: number;
   readonly logger: Logger;
   /** Aborts when the client starts to close. */
   readonly closing: AbortSignal;
-  /** Closing the client waits for these locks, requests, registrations and followers. */
+  /** Closing the client waits for these locks, requests, registrations, workers and followers. */
   readonly open: Set<Open>;
 }
 
@@ -46,6 +48,11 @@ export function untilClosing(context: Context, signal: AbortSignal | undefined):
 /** Names and reasons come from users, and must not start a line of their own. */
 export function warn(context: Context, message: string): void {
   context.logger.warn(`tenure: ${message}`.replace(/\p{Cc}/gu, (control) => `\\u{${control.codePointAt(0)!.toString(16)}}`));
+}
+
+/** Whether work that was told to stop has thrown this error only for that reason. */
+export function isCausedByStop(error: unknown, signal: AbortSignal): boolean {
+  return error === signal.reason || error instanceof LostError || (error as Error)?.name === 'AbortError';
 }
 
 export function messageOf(error: unknown): string {

@@ -25,7 +25,7 @@ export class StoreFullError extends TenureError {
   override name = 'StoreFullError';
 }
 
-/** The configuration set does not exist. */
+/** The configuration set or the pool does not exist. */
 export class NotFoundError extends TenureError {
   override name = 'NotFoundError';
 }
@@ -40,6 +40,11 @@ export class AtRiskError extends TenureError {
   override name = 'AtRiskError';
 }
 
+/** A slot must move to another worker, or its pool has shrunk. It stays held until its work has ended. */
+export class MovedError extends TenureError {
+  override name = 'MovedError';
+}
+
 /** The client or the follower is closed. */
 export class ClosedError extends TenureError {
   override name = 'ClosedError';
@@ -48,7 +53,7 @@ export class ClosedError extends TenureError {
 /** `deadline` means that no renewal was answered in time. `replaced` and `deregistered` apply only to instances. */
 export type LossReason = 'deadline' | 'expired' | 'revoked' | 'broken' | 'released' | 'replaced' | 'deregistered' | 'unknown';
 
-/** A lock or a registration has ended. Another process may have it now. */
+/** A lock, a slot or a registration has ended. Another process may have it now. */
 export class LostError extends TenureError {
   override name = 'LostError';
   readonly reason: LossReason;

@@ -1,5 +1,5 @@
-// A *hold* is the agent's name for a lock or a registration with its lease. This file takes one, renews it, watches it and releases it.
-// The program itself sends each renewal, so the lease expires if the program hangs.
+// A *hold* is the agent's name for a lock, a registration or a worker of a pool, with its lease. This file takes one, renews it, watches it
+// and releases it. The program itself sends each renewal, so the lease expires if the program hangs.
 
 import { type Context, finishBeforeClose, messageOf, warn } from './context.ts';
 import { LostError, TenureError, UnavailableError } from './errors.ts';
@@ -24,6 +24,8 @@ export interface Grant {
   lease: string;
   key: string;
   token: number;
+  /** Only for a worker. */
+  pool?: string;
   witness: string | null;
 }
 
@@ -71,7 +73,7 @@ export class Hold {
     const sentAt = now();
     const release = (late: unknown): Promise<void> => new Hold(context, late as Grant, sentAt).release();
     const undo = (answer: Promise<unknown>): void => finishBeforeClose(context, answer.then(release));
-    const request = { method: 'POST', path: '/api/v1/holds', body, needsLogin: true, timeout, signal, undo };
+    const request = { method: 'POST', path: '/api/v1/holds', body, needsLogin: true, canBeMissing: 'pool' in body, timeout, signal, undo };
     const hold = new Hold(context, await context.transport.call<Grant>(request), sentAt);
     try {
       if (hold.grant.witness) hold.#witness = await Witness.open(context, hold.grant.witness);
@@ -86,6 +88,11 @@ export class Hold {
     }
   }
 
+  /** It contains the hold's secret. */
+  get path(): string {
+    return `/api/v1/holds/${this.grant.hold}`;
+  }
+
   get remaining(): number {
     return this.#deadline.remaining;
   }
@@ -97,7 +104,8 @@ export class Hold {
   keep(owner: Owner): void {
     this.#owner = owner;
     this.#scheduleRenewal(this.#untilRenewal());
-    this.#watchTimer = setTimeout(() => void this.#watch(), WATCH_DELAY).unref();
+    // A worker learns of a loss from the stream of its slots.
+    if (!this.grant.pool) this.#watchTimer = setTimeout(() => void this.#watch(), WATCH_DELAY).unref();
   }
 
   renewNow(): void {
@@ -214,6 +222,6 @@ export class Hold {
 
   #send<T>(request: Partial<Request> & { method: string }, query = ''): Promise<T> {
     const { transport, requestTimeout: timeout } = this.#context;
-    return transport.call<T>({ path: `/api/v1/holds/${this.grant.hold}${query}`, needsLogin: true, timeout, ref: false, ...request });
+    return transport.call<T>({ path: this.path + query, needsLogin: true, timeout, ref: false, ...request });
   }
 }

@@ -1,7 +1,7 @@
 // Runs a function whenever this process leads.
 
 import { checkOptions } from './arguments.ts';
-import { type Context, messageOf, untilClosing, warn } from './context.ts';
+import { type Context, isCausedByStop, messageOf, untilClosing, warn } from './context.ts';
 import { InvalidArgumentError, LostError, StoreFullError } from './errors.ts';
 import { acquire, type Lock, type LockOptions } from './lock.ts';
 import { Backoff } from './time.ts';
@@ -48,7 +48,7 @@ async function serveTerm(context: Context, leadership: Lock, work: Work, signal:
     return !wasStopped();
   } catch (error) {
     if (!wasStopped()) throw error;
-    const isExpected = error === leadership.signal.reason || error instanceof LostError || (error as Error)?.name === 'AbortError';
+    const isExpected = isCausedByStop(error, leadership.signal);
     if (!isExpected) warn(context, `the work for ${JSON.stringify(leadership.name)} failed while it stopped: ${messageOf(error)}`);
     return false;
   } finally {

@@ -69,6 +69,7 @@ export class Lock implements AsyncDisposable {
 
   readonly #context: Context;
   readonly #hold: Hold;
+  readonly #title: string;
   readonly #stopping = new AbortController();
   readonly #reportLoss: (loss: LostError) => void;
   readonly #end: () => void;
@@ -78,7 +79,7 @@ export class Lock implements AsyncDisposable {
   #release: Promise<void> | undefined;
 
   /** @internal */
-  constructor(context: Context, name: string, hold: Hold) {
+  constructor(context: Context, name: string, hold: Hold, title = `the lock ${JSON.stringify(name)}`) {
     const loss = Promise.withResolvers<LostError>();
     const end = Promise.withResolvers<void>();
     this.name = name;
@@ -88,9 +89,10 @@ export class Lock implements AsyncDisposable {
     this.lost = loss.promise;
     this.#context = context;
     this.#hold = hold;
+    this.#title = title;
     this.#reportLoss = loss.resolve;
     this.#end = end.resolve;
-    hold.keep({ attempted: (error) => this.#noteAttempt(error), lost: (error) => this.#lose(error.message, error.reason) });
+    hold.keep({ attempted: (error) => this.#noteAttempt(error), lost: (error) => this.lose(error.message, error.reason) });
     this.#review();
     keepOpen(context, { ended: end.promise, stop: (reason) => this.stop(reason), abandon: () => this.#abandon() });
   }
@@ -135,6 +137,17 @@ export class Lock implements AsyncDisposable {
     this.#stopping.abort(reason);
   }
 
+  /** @internal Leaves the lease to expire. */
+  lose(why: string, reason: LostError['reason']): void {
+    if (this.#loss) return;
+    const loss = new LostError(`${this.#title} is lost: ${why}`, reason);
+    this.#finish(loss);
+    // The work may still run, so only `release` ends the lease. But a program need not call it after a loss.
+    this.#hold.abandon();
+    this.#end();
+    warn(this.#context, loss.message);
+  }
+
   async #releaseHold(loss: LostError | undefined): Promise<void> {
     if (loss) {
       this.#hold.discard();
@@ -143,10 +156,6 @@ export class Lock implements AsyncDisposable {
     await this.#hold.release().catch((error: LostError) => {
       throw new LostError(`${this.#title} was lost: ${error.message}`, error.reason);
     });
-  }
-
-  get #title(): string {
-    return `the lock ${JSON.stringify(this.name)}`;
   }
 
   #noteAttempt(error: unknown): void {
@@ -160,7 +169,7 @@ export class Lock implements AsyncDisposable {
     const left = this.#hold.remaining;
     const untilRisk = left - this.#hold.grant.ttl_ms / 3;
     const why = this.#lastError ? ` (${messageOf(this.#lastError)})` : '';
-    if (left === 0) return this.#lose(`no renewal was answered in time${why}`, 'deadline');
+    if (left === 0) return this.lose(`no renewal was answered in time${why}`, 'deadline');
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.#review(), Math.min(untilRisk > 0 ? untilRisk : left, REVIEW_INTERVAL)).unref();
     if (untilRisk > 0 || this.#stopping.signal.aborted) return;
@@ -169,18 +178,9 @@ export class Lock implements AsyncDisposable {
     warn(this.#context, risk.message);
   }
 
-  #lose(why: string, reason: LostError['reason']): void {
-    const loss = new LostError(`${this.#title} is lost: ${why}`, reason);
-    this.#finish(loss);
-    // The work may still run, so only `release` ends the lease. But a program need not call it after a loss.
-    this.#hold.abandon();
-    this.#end();
-    warn(this.#context, loss.message);
-  }
-
   /** A release would start the next holder while the work still runs. */
   #abandon(): void {
-    if (!this.#loss) this.#lose('the client was closed before its release, so it is left to expire', 'unknown');
+    this.lose('the client was closed before its release, so it is left to expire', 'unknown');
   }
 
   #finish(loss: LostError): void {

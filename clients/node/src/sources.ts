@@ -1,6 +1,6 @@
-// The things that a program can follow: the instances of a service, a configuration set, and the leader of an election.
+// What a program can follow: the instances of a service, a configuration set, the leader of an election, and the holders of a pool.
 
-import { checkName } from './arguments.ts';
+import { encodeName } from './arguments.ts';
 import { InvalidArgumentError, NotFoundError } from './errors.ts';
 import type { Source } from './follower.ts';
 
@@ -27,29 +27,37 @@ export interface Leader {
   readonly lease: string;
 }
 
+export interface SlotHolder {
+  /** It is empty if the worker has published none. */
+  readonly address: string;
+  /** Its fencing token. */
+  readonly token: number;
+}
+
 export function instances(service: string, tags: readonly string[]): Source<readonly Instance[]> {
   if (!Array.isArray(tags)) throw new InvalidArgumentError('the option tags must be an array');
   const query = new URLSearchParams([['state', 'healthy'], ['all', ''], ...tags.map((tag): [string, string] => ['tag', tag])]);
-  return { title: `the list of ${JSON.stringify(service)}`, path: `/api/v1/services/${encode(service)}?${query}`, parse: JSON.parse };
+  return { title: `the list of ${JSON.stringify(service)}`, path: `/api/v1/services/${encodeName(service)}?${query}`, parse: JSON.parse };
 }
 
 export function config<T>(set: string): Source<T> {
   const title = `the configuration set ${JSON.stringify(set)}`;
   const parse = (data: string): T | NotFoundError => JSON.parse(data, keepLargeIntegers) ?? new NotFoundError(`${title} does not exist`);
-  return { title, path: `/api/v1/config/${encode(set)}`, parse };
+  return { title, path: `/api/v1/config/${encodeName(set)}`, parse };
 }
 
 export function leader(name: string): Source<Leader | null> {
   return {
     title: `the leader of ${JSON.stringify(name)}`,
-    path: `/api/v1/leader?name=${encode(name)}`,
+    path: `/api/v1/leader?name=${encodeName(name)}`,
     needsLogin: true,
     parse: JSON.parse,
   };
 }
 
-function encode(name: string): string {
-  return encodeURIComponent(checkName(name));
+export function holders(pool: string): Source<readonly (SlotHolder | null)[]> {
+  const title = `the list of holders of the pool ${JSON.stringify(pool)}`;
+  return { title, path: `/api/v1/pools/${encodeName(pool)}/holders`, needsLogin: true, parse: JSON.parse };
 }
 
 /** As a number, an ID with 19 digits would become another ID. */

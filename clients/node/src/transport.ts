@@ -31,6 +31,8 @@ export interface Request {
   body?: object;
   /** The route acts with the program's own login. */
   needsLogin?: boolean;
+  /** The status 404 is about a pool that the request names, and not about the route. */
+  canBeMissing?: boolean;
   timeout: number;
   signal?: AbortSignal;
   /** If false, the request does not keep the process alive. */
@@ -112,7 +114,7 @@ export class Transport {
     const sent = this.#send({ ...this.#target, agent: this.#pool, method, path, headers: all }).end(json);
     if (request.ref === false) sent.once('socket', (socket) => socket.unref());
     const answer = new Promise<http.IncomingMessage>((resolve, reject) => sent.on('response', resolve).on('error', reject)).then(
-      async (response) => (response.statusCode! < 300 ? await read(response) : Promise.reject(await this.#refusal(response))),
+      async (response) => (response.statusCode! < 300 ? await read(response) : Promise.reject(await this.#refusal(request, response))),
     );
 
     const { promise, resolve, reject } = Promise.withResolvers<T>();
@@ -150,8 +152,9 @@ export class Transport {
     throw new Kind(`${this.#url} answered with the status ${response.statusCode}, but not as an agent of Tenure does`);
   }
 
-  async #refusal(response: http.IncomingMessage): Promise<errors.TenureError> {
+  async #refusal(request: Request, response: http.IncomingMessage): Promise<errors.TenureError> {
     const { error, reason } = (await this.#parse(response)) as { error: string; reason?: string };
+    if (response.statusCode === 404 && request.canBeMissing) return new errors.NotFoundError(error);
     if (response.statusCode === 404) return new errors.TenureError(`${this.#url} is no agent of Tenure, or is too old: ${error}`);
     if (reason === 'held') return new errors.LockTimeoutError(error);
     if (response.statusCode === 410) return new errors.LostError(error, reason as errors.LossReason);

@@ -4,17 +4,20 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import { PermissionError } from '../src/index.ts';
-import { Agent, directory, HOUR, Server } from './harness.js';
+import { Agent, directory, eventually, HOUR, Server } from './harness.js';
 
 const server = await Server.start();
 await server.tenure('cert', 'init', '--dir=certs');
 await server.tenure('cert', 'member', 'agent=127.0.0.1', '--dir=certs');
-await server.tenure('role', 'allow', 'shop', '--lock=shop', '--service=web');
+await server.tenure('role', 'allow', 'shop', '--lock=shop', '--service=web', '--pool=orders');
+await server.tenure('role', 'allow', 'shop', '--pool=mail', '--read-only');
 await server.tenure('user', 'add', 'root:root');
 await server.tenure('user', 'add', 'shop:pä:ss', '--role=shop');
 await server.tenure('auth', 'enable');
+server.flags = ['--user=root:root'];
 
 const socket = join(directory, 'agent.sock');
 const flags = ['--user=root:root', '--tls-cert=certs/agent.pem', '--tls-key=certs/agent.key', `--listen=unix:${socket}`];
@@ -34,6 +37,23 @@ test('a program has only the permissions of its own user', async () => {
     await assert.rejects(client.followLeader('bank'), PermissionError);
     await assert.rejects(client.register('bank'), PermissionError);
   }
+});
+
+test('a worker needs only the permission for its pool', async () => {
+  await using client = agent.client({ ...access, closeTimeout: HOUR });
+  await client.setPool('orders', { slots: 2 });
+  await using holders = await client.followPool('orders');
+  const worker = client.work('orders', ({ signal }) => sleep(HOUR, null, { signal }), { ttl: HOUR });
+  await eventually(() => holders.value.every(Boolean));
+  await client.setPool('orders', { slots: 1 });
+  await eventually(() => holders.value.length === 1);
+  await server.waitForClaims('/pools/orders/slots', 1);
+
+  await using _readable = await client.followPool('mail');
+  await assert.rejects(client.work('mail', assert.fail, { slots: 1 }), PermissionError);
+  await assert.rejects(client.setPool('mail', { slots: 1 }), PermissionError);
+  await assert.rejects(client.followPool('bank'), PermissionError);
+  await Promise.all([client.close(), worker]);
 });
 
 test('a function can renew the token of a login', async () => {

@@ -30,6 +30,8 @@ let ttl: number | undefined;
 const stacks = new Map<string, tenure.Lock[]>();
 const registrations = new Map<string, tenure.Registration>();
 const lists = new Map<string, tenure.Follower<readonly tenure.Instance[]>>();
+const pools = new Map<string, tenure.Follower<readonly (tenure.SlotHolder | null)[]>>();
+const slotFinish = Promise.withResolvers<void>();
 
 function connect(holder?: string): tenure.Client {
   const closeTimeout = Number(flags['close-timeout-ms'] ?? 10_000);
@@ -136,6 +138,17 @@ async function lead({ name, ttl_ms, linger_ms }: Command): Promise<void> {
   await client.lead(name, serve, { ttl: ttl_ms });
 }
 
+async function workInPool({ pool, ttl_ms, slots, name, address, one, hangs }: Command): Promise<void> {
+  const serve = async ({ number: slot, token, signal }: tenure.Slot): Promise<void> => {
+    print('slot_started', { slot, token, at_ns: now() });
+    if (!signal.aborted) await once(signal, 'abort');
+    print('slot_stopping', { slot, token, at_ns: now() });
+    if (hangs) await slotFinish.promise;
+    print('slot_ended', { slot, token, at_ns: now() });
+  };
+  await client.work(pool, serve, { ttl: ttl_ms, slots, name, address, one }).catch(({ message }) => print('pool_failed', { message }));
+}
+
 async function observe({ name }: Command): Promise<void> {
   const leaders = await client.followLeader(name);
   void (async () => {
@@ -171,6 +184,14 @@ const COMMANDS: Record<string, (command: Command) => unknown> = {
   },
   work: (command) => void work(command),
   lead: (command) => void lead(command),
+  pool_work: (command) => void workInPool(command),
+  slot_finish: () => slotFinish.resolve(),
+  pool_set: ({ pool, slots }) => client.setPool(pool, { slots }),
+  async pool_holders({ pool }) {
+    const holders = pools.get(pool) ?? (await client.followPool(pool));
+    pools.set(pool, holders);
+    return { addresses: holders.value.map((holder) => holder?.address ?? null) };
+  },
   shutdown: () => client.close(),
   async register({ service, id }) {
     registrations.set(service, await client.register(service, { id, address: '127.0.0.1', port: 80 }));

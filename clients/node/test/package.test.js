@@ -39,7 +39,10 @@ test('the examples of the guide compile and run with the packed package', async 
   const types = ['--typeRoots', join(source, 'node_modules/@types'), '--types', 'node'];
   await run(join(source, 'node_modules/.bin/tsc'), ['--strict', '--noEmit', '--module', 'nodenext', ...types, 'guide.ts'], project);
   const { stdout, stderr } = await run(process.execPath, ['guide.ts'], project);
-  assert.match(stdout, /^fencing token \d+\nit is taken\n(the leader is 10\.0\.0\.7\n)?\[ '.*:8080' ]\nworkers 4\n$/);
+  assert.match(
+    stdout,
+    /^fencing token \d+\nit is taken\n(the leader is 10\.0\.0\.7\n)?(working on slot \d\n)*4 slots\n\[ '.*:8080' ]\nworkers 4\n$/,
+  );
   assert.equal(stderr, '');
 });
 
