@@ -124,7 +124,7 @@
           </sourceDirectories>
           <includes>
             <include>etcd/{auth,authpb,header,kv,lease,mvccpb,watch}.proto</include>
-            <include>tenure/v1/{leases,transactions,upgrades}.proto</include>
+            <include>tenure/v1/{leases,pools,transactions,upgrades}.proto</include>
           </includes>
         </configuration>
         <executions>

@@ -26,6 +26,7 @@ import io.tenure.internal.locks.LeaseHandle;
 import io.tenure.internal.locks.NamedElection;
 import io.tenure.internal.locks.NamedLock;
 import io.tenure.internal.locks.Sessions;
+import io.tenure.internal.pools.NamedPool;
 import io.tenure.internal.runtime.Arguments;
 import io.tenure.internal.runtime.Futures;
 import io.tenure.internal.runtime.Loop;
@@ -54,6 +55,7 @@ final class Client implements Tenure, StopsWork {
     private final Core core;
     private final Loop loop;
     private final long closeTimeout;
+    private final GrantSpec session;
     private final Sessions sessions;
     private final boolean releasesOnExit;
     /** A watch of the program can lag behind, and would then stop the progress of those for locks. */
@@ -66,7 +68,8 @@ final class Client implements Tenure, StopsWork {
         this.core = core;
         this.closeTimeout = closeTimeout;
         loop = core.loop;
-        sessions = new Sessions(core, withWitness(session));
+        this.session = withWitness(session);
+        sessions = new Sessions(core, this.session);
         watches = new Watches(core.cluster);
         caches = new CacheCalls(core, watches);
         webStores = new WebStores(core);
@@ -80,6 +83,11 @@ final class Client implements Tenure, StopsWork {
     @Override
     public Election election(String name) {
         return new NamedElection(sessions, name);
+    }
+
+    @Override
+    public Pool pool(String name) {
+        return new NamedPool(core, session, closeTimeout, name);
     }
 
     @Override

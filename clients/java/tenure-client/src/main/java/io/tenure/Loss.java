@@ -16,7 +16,7 @@ public final class Loss implements Serializable {
         CLAIM_DELETED("the lock was broken, or its lease has ended"),
         /** The parent of the lease was lost, or this program has ended the lease of the lock. */
         PARENT_LOST("the lease that it depends on has ended"),
-        /** The time from {@link DistributedLock#expireAfter} is over. */
+        /** The time from {@link DistributedLock#expireAfter} is over, or the work on a {@link Slot} has not stopped in time. */
         HELD_TOO_LONG("it was held for longer than its limit"),
         /** This program has closed the client. */
         CLIENT_CLOSED("the client was closed"),

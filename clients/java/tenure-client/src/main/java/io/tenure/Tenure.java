@@ -40,6 +40,9 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discover
     /** Returns an election. It has the same queue and session as the lock of this name. */
     Election election(String name);
 
+    /** Returns a pool. Its name has up to 120 bytes and no slash. Each of its workers has a session of its own. */
+    Pool pool(String name);
+
     /** Checks the login, and that the cluster has a quorum. Returns the endpoint that answered. */
     default String ping() {
         return Blocking.join(pingAsync());
@@ -54,13 +57,13 @@ public interface Tenure extends Keys, Leases, Caches, WebSessionStores, Discover
     /**
      * Stops the work that the library runs, and ends the client. It never releases a lock that the program has not released.
      *
-     * <p>It first interrupts leader loops and annotated methods. It waits for them, and for the release of all locks and of leases on
-     * resources, for at most the {@linkplain TenureBuilder#closeTimeout close timeout}. The client still works during that time. It then
-     * reports all locks and leases as lost. Locks and leases on resources that are still held expire. It revokes the other leases within
-     * the request timeout, and ends the threads.
+     * <p>It first interrupts leader loops, the work on slots and annotated methods. It waits for them, and for the release of all locks and
+     * of leases on resources, for at most the {@linkplain TenureBuilder#closeTimeout close timeout}. The client still works during that
+     * time. It then reports all locks and leases as lost. Locks and leases on resources that are still held expire. It revokes the other
+     * leases within the request timeout, and ends the threads.
      *
-     * <p>It does not wait for a leader or an annotated method that has called it, for a lock whose callback has called it, or for the
-     * locks of a thread that is in {@link System#exit}.
+     * <p>It does not wait for such work if that has called it, for a lock whose callback has called it, or for the locks of a thread that
+     * is in {@link System#exit}.
      */
     @Override
     void close();

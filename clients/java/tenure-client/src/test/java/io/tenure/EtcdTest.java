@@ -110,6 +110,11 @@ class EtcdTest {
     }
 
     @Test
+    void aWorkerOfAPoolFailsInsteadOfWaiting() {
+        ServerFixture.assertFails(UnsupportedException.class, "version of Tenure", () -> tenure.pool("orders").slots(1).work(slot -> {}));
+    }
+
+    @Test
     void aLockIsHandedOverWithinAndBetweenClients() throws Exception {
         HeldLock held = tenure.lock("handover").acquire();
         assertThat(other.lock("handover").tryAcquire()).isNull();

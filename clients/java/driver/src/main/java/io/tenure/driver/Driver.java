@@ -33,6 +33,7 @@ import org.jspecify.annotations.Nullable;
 final class Driver {
     private final Tenure tenure;
     private final Recipes recipes;
+    private final Pools pools;
     private final Map<Long, Lease> leases = new HashMap<>();
     private final Map<String, Deque<HeldLock>> stacks = new ConcurrentHashMap<>();
     private volatile @Nullable Lease session;
@@ -41,6 +42,7 @@ final class Driver {
     Driver(Tenure tenure) {
         this.tenure = tenure;
         recipes = new Recipes(tenure);
+        pools = new Pools(tenure);
     }
 
     Event answer(Command command) {
@@ -80,6 +82,11 @@ final class Driver {
             case "set" -> tenure.put(command.text("key"), command.text("value"));
             case "set_expiring" -> tenure.put(command.text("key"), command.text("value"), command.millis("ttl_ms"));
             case "work" -> new Thread(new Worker(tenure, command)).start();
+            case "pool_work" -> new Thread(() -> pools.work(command)).start();
+            case "slot_finish" -> pools.finish();
+            case "slot_put" -> pools.slot(command).txn().put(command.text("key"), command.text("value")).commit();
+            case "pool_set" -> tenure.pool(command.text("pool")).resize(command.count("slots"));
+            case "pool_holders" -> reply.withJson("addresses", pools.addresses(command.text("pool")));
             case "shutdown" -> tenure.close();
             default -> recipes.run(command, reply);
         }

@@ -39,6 +39,11 @@ public final class ObservedCopy {
         return follower.revision();
     }
 
+    /** Says whether all keys were read again since this time. */
+    public boolean isLoadedSince(long time) {
+        return follower.isLoadedSince(time);
+    }
+
     /** Returns a time at which the copy was current. */
     public long confirmedAt() {
         return follower.askedAt();

@@ -171,6 +171,10 @@ public final class Errors {
         return "etcdserver: lease already exists".equals(error.getMessage());
     }
 
+    public static boolean isLeaseMissing(RuntimeException error) {
+        return "etcdserver: requested lease not found".equals(error.getMessage());
+    }
+
     /** A response of another cluster says nothing about the leases and revisions of this one. */
     public static void checkCluster(long expected, long actual) {
         if (expected != actual) {

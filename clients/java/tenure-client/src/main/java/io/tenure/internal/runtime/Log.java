@@ -7,6 +7,7 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.logging.Level;
 import java.util.logging.Logger;
+import org.jspecify.annotations.Nullable;
 
 /** Writes to {@code java.util.logging} on another thread, because a handler that blocks must not delay renewals. */
 public final class Log {
@@ -60,20 +61,24 @@ public final class Log {
     }
 
     public void info(String message) {
-        write(Level.INFO, message);
+        write(Level.INFO, message, null);
     }
 
     public void warn(String message) {
-        write(Level.WARNING, message);
+        warn(message, null);
     }
 
-    private void write(Level level, String message) {
+    public void warn(String message, @Nullable Throwable cause) {
+        write(Level.WARNING, message, cause);
+    }
+
+    private void write(Level level, String message, @Nullable Throwable cause) {
         try {
             if (LOGGER.isLoggable(level)) {
                 CountDownLatch written = new CountDownLatch(1);
                 writer.execute(() -> {
                     try {
-                        publish(level, message);
+                        publish(level, message, cause);
                     } finally {
                         written.countDown();
                     }
@@ -85,12 +90,12 @@ public final class Log {
         }
     }
 
-    private static void publish(Level level, String message) {
-        LOGGER.logp(level, LOGGER.getName(), null, message);
+    private static void publish(Level level, String message, @Nullable Throwable cause) {
+        LOGGER.logp(level, LOGGER.getName(), null, message, cause);
         // java.util.logging removes all handlers in its own shutdown hook, while the program's hook may still close the client.
         boolean lacksHandlers = LOGGER.getHandlers().length == 0 && Logger.getLogger("").getHandlers().length == 0;
         if (level.equals(Level.WARNING) && lacksHandlers && isShuttingDown()) {
-            System.err.println("WARNING " + LOGGER.getName() + ": " + message);
+            System.err.println("WARNING " + LOGGER.getName() + ": " + message + (cause == null ? "" : ": " + cause));
         }
     }
 
