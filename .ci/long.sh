@@ -9,7 +9,7 @@ stage_seeds() { scripts/sim.sh ci; }
 stage_recipes() {
 	build
 	"$target/debug/tenure-testkit" --from 5 --seeds 100
-	cargo test --locked --workspace --test cluster -- --ignored witnesses::
+	cargo test --locked --workspace --test cluster -- --ignored witnesses:: pools::
 }
 
 # 200 agents under faults in the test cluster. Stage `test` runs 12.

@@ -143,5 +143,12 @@ api GET '/api/v1/leader?name=leaders/a' # new
 api GET "/api/v1/holds/$(jq -r .hold hold.json)" # new
 api PUT "/api/v1/holds/$(jq -r .hold hold.json)" # new
 api DELETE "/api/v1/holds/$(jq -r .hold hold.json)" # new
+api PATCH /api/v1/pools/a '{"slots":1}' # new
+api GET /api/v1/pools # new
+api GET /api/v1/pools/a # new
+api GET /api/v1/pools/a/holders # new
+api POST /api/v1/holds '{"pool":"a","ttl":"2m"}' >worker.json # new
+api GET "/api/v1/holds/$(jq -r .hold worker.json)/slots" # new
+api POST "/api/v1/holds/$(jq -r .hold worker.json)/release" '{"drain":true}' # new
 api PUT /v1/agent/reload
 api PUT /v1/agent/leave

@@ -21,6 +21,9 @@ gateway /tenure/v1/caches/disallow '{"prefix":"Yy8="}'
 gateway /tenure/v1/leases/break '{"resource":"YQ==","lease":9,"token":1}'
 gateway /tenure/v1/leases/reportexit '{"id":9,"release_token":"0123456789abcdef","machine":"a"}' # new
 gateway /tenure/v1/leases/grantholderonly '{"leases":[{"id":9,"ttl_ms":3600000,"holder_only":true}]}'
+gateway /tenure/v1/pools/set '{"pool":"a","slots":1}' # new
+gateway /tenure/v1/pools/join '{"pool":"a","lease":9}' # new
+gateway /tenure/v1/pools/release '{"pool":"a","lease":9}' # new
 http "$PORT1" GET /health
 http "$PORT1" GET '/livez?verbose'
 http "$PORT1" GET '/readyz?verbose'

@@ -61,3 +61,8 @@ tenure lock run locks/a --wait 0 -- true # fails
 tenure elect leaders/a three --wait 0 # fails
 stop keeper # setup, any code
 stop chief # setup, any code
+tenure pool set a --slots 1 # new
+tenure pool run a --one -- true # new
+tenure pool ls # new
+tenure pool show a # new
+tenure pool rm a # new

@@ -8,6 +8,7 @@ mod elections;
 mod faults;
 mod holders;
 mod locks;
+mod pools;
 mod registrations;
 mod sabotage;
 mod world;
@@ -35,6 +36,7 @@ enum RecipeName {
     Registrations,
     Consul,
     Writes,
+    Pools,
 }
 
 impl RecipeName {
@@ -51,6 +53,7 @@ impl RecipeName {
             RecipeName::Caches => run::<caches::Caches>(sabotage).await,
             RecipeName::Registrations => run::<registrations::Registrations>(sabotage).await,
             RecipeName::Consul => run::<consul::Consul>(sabotage).await,
+            RecipeName::Pools => run::<pools::Pools>(sabotage).await,
             RecipeName::Writes => run::<writes::Writes>(sabotage).await,
         }
     }

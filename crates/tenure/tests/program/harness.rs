@@ -53,7 +53,7 @@ pub use self::{
     machine::{in_full, without_strace_attach},
     pipe::Pipe,
     ports::{free_address, free_port},
-    process::{Process, is_alive, send_signal},
+    process::{Process, is_alive, is_stopped, send_signal},
     program::{TENURE, done, output_of, program, run, run_with_input, tenure},
     proxy::Proxy,
     random::Random,

@@ -31,6 +31,7 @@ mod limits;
 mod locks;
 mod maintenance;
 mod memory;
+mod pools;
 mod problems;
 mod quota;
 mod reasons;

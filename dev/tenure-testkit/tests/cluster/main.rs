@@ -17,6 +17,7 @@ mod hung_disks;
 mod leases;
 mod locks;
 mod multiplex_service;
+mod pools;
 mod problems;
 mod promises;
 mod rate_limit;

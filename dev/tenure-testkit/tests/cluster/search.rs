@@ -1,4 +1,4 @@
-//! The random search repeats its runs, and its checks find violations. A seed's remainder by 6 is its recipe.
+//! The random search repeats its runs, and its checks find violations. A seed's remainder by 7 is its recipe.
 
 use std::process::Command;
 
@@ -11,8 +11,8 @@ fn run(arguments: &[&str], log_filter: &str) -> (bool, String) {
 
 #[test]
 fn a_seed_of_each_recipe_passes() {
-    let (has_passed, log) = run(&["--from=0", "--seeds=6"], "off");
-    assert!(has_passed && log.contains("6 passed"), "{log}");
+    let (has_passed, log) = run(&["--from=0", "--seeds=7"], "off");
+    assert!(has_passed && log.contains("7 passed"), "{log}");
 }
 
 #[test]
@@ -28,7 +28,8 @@ fn a_seed_repeats_whatever_is_logged() {
 fn the_checks_find_a_client_that_relies_on_an_expired_lease() {
     // In an election, the new leader or an observer may notice it first.
     let election: &[&str] = &["both hold the lock", "still leads"];
-    for (seed, findings) in [("0", &["both hold the lock"][..]), ("1", election), ("2", &["is stale"])] {
+    let overlap: &[&str] = &["both hold the lock"];
+    for (seed, findings) in [("0", overlap), ("1", election), ("2", &["is stale"]), ("6", overlap)] {
         let (has_passed, log) = run(&["--seed", seed, "--sabotage=slow-clock"], "off");
         assert!(!has_passed && findings.iter().any(|finding| log.contains(finding)), "{log}");
     }
@@ -48,9 +49,9 @@ fn the_checks_find_a_write_that_is_applied_twice() {
 
 #[test]
 fn the_checks_of_each_recipe_find_a_host_that_makes_no_progress() {
-    let (has_passed, log) = run(&["--from=0", "--seeds=6", "--jobs=1", "--sabotage=hidden-partition"], "off");
-    assert!(!has_passed && log.contains("0 passed, 6 failed"), "{log}");
-    assert_eq!(log.matches("timed out after 19s").count(), 5, "{log}");
+    let (has_passed, log) = run(&["--from=0", "--seeds=7", "--jobs=1", "--sabotage=hidden-partition"], "off");
+    assert!(!has_passed && log.contains("0 passed, 7 failed"), "{log}");
+    assert_eq!(log.matches("timed out after 19s").count(), 6, "{log}");
     assert_eq!(log.matches("timed out after 34s").count(), 1, "{log}");
     assert!(log.contains("repeat it: cargo run -p tenure-testkit -- --seed=4 --sabotage=hidden-partition"));
 }
