@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -85,6 +86,8 @@ type Cache struct {
 	watchdog *watchdog
 	// outdated asks for a new copy.
 	outdated chan struct{}
+	// observe is optional; see newObservedCache.
+	observe func(key string, kv *mvccpb.KeyValue)
 
 	mu        sync.RWMutex
 	keys      keyValues
@@ -113,12 +116,24 @@ func (c *Client) NewCache(ctx context.Context, prefix string, maxAge time.Durati
 	}
 	cache := c.emptyCache(prefix)
 	cache.maxAge = maxAge
-	if err := cache.load(ctx); err != nil {
-		cache.Close()
+	return cache.start(ctx)
+}
+
+// newObservedCache returns a cache without a maximum age. It calls observe for each key that may have changed, with nil for a deleted one,
+// so that its user need not search all keys. It holds its mutex during these calls.
+func (c *Client) newObservedCache(ctx context.Context, prefix string, observe func(string, *mvccpb.KeyValue)) (*Cache, error) {
+	cache := c.emptyCache(prefix)
+	cache.maxAge, cache.observe = math.MaxInt64, observe
+	return cache.start(ctx)
+}
+
+func (c *Cache) start(ctx context.Context) (*Cache, error) {
+	if err := c.load(ctx); err != nil {
+		c.Close()
 		return nil, err
 	}
-	go cache.run()
-	return cache, nil
+	go c.run()
+	return c, nil
 }
 
 func (c *Client) emptyCache(prefix string) *Cache {
@@ -276,6 +291,13 @@ func (c *Cache) load(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.observe != nil {
+		for _, oldOrNew := range []keyValues{c.keys, keys} {
+			for key := range oldOrNew {
+				c.observe(key, keys[key])
+			}
+		}
+	}
 	c.keys, c.cluster, c.revision, c.askedAt = keys, header.ClusterId, header.Revision, sent
 	c.loadedAt, c.historyID = sent, historyID
 	// Readers that waited for this copy may have asked for another one. Only a newer lease needs that.
@@ -356,6 +378,10 @@ func (c *Cache) apply(events []*clientv3.Event, revision int64) bool {
 	defer c.mu.Unlock()
 	for _, event := range events {
 		c.keys.apply(event)
+		if c.observe != nil {
+			key := string(event.Kv.Key)
+			c.observe(key, c.keys[key])
+		}
 	}
 	c.revision, c.heardAt = revision, now()
 	announce(&c.advanced)

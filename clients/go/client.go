@@ -1,4 +1,4 @@
-// Package tenure has leases, locks, elections, caches and service discovery for Tenure, on top of etcd's client.
+// Package tenure has leases, locks, elections, pools, caches and service discovery for Tenure, on top of etcd's client.
 //
 // A holder keeps a deadline of its own, which passes before the cluster can give its lease to someone else. The contexts of a [Lease],
 // a [Session] and a [Lock] end at this deadline at the latest, and [context.Cause] returns a [LostError].
@@ -55,7 +55,8 @@ type Client struct {
 	// startedInOutage says that the login of Connect got no answer.
 	startedInOutage bool
 
-	terms *taskSet[*term]
+	terms       *taskSet[*term]
+	memberships *taskSet[*membership]
 	// touchBatches has a channel for each batch of touches. It is closed when the batch is done.
 	touchBatches   *taskSet[chan struct{}]
 	releases       *taskSet[releaser]
@@ -145,6 +146,7 @@ func (c *Client) start(etcd *clientv3.Client) error {
 	c.etcd = etcd
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.terms = newTaskSet[*term](c.ctx)
+	c.memberships = newTaskSet[*membership](c.ctx)
 	c.touchBatches = newTaskSet[chan struct{}](c.ctx)
 	c.releases = newTaskSet[releaser](c.ctx)
 	c.login = newLogin(c)

@@ -1,4 +1,4 @@
-// Closes a client in steps, so that no leadership passes on while its work still runs, and no touch of a web session is dropped.
+// Closes a client in steps, so that no leadership or slot passes on while its work still runs, and no touch of a web session is dropped.
 
 package tenure
 
@@ -13,7 +13,7 @@ import (
 // flushTimeoutMax limits the last requests of a client. It is long enough for the cluster to replace a leader that hangs.
 const flushTimeoutMax = 3 * time.Second
 
-// WithCloseTimeout sets how long [Client.Close] waits for the functions that [Client.Lead] runs. The default is 10 s.
+// WithCloseTimeout sets how long [Client.Close] waits for the functions that [Client.Lead] and [Client.Work] run. The default is 10 s.
 func WithCloseTimeout(timeout time.Duration) Option {
 	return func(c *Client) { c.closeTimeout = timeout }
 }
@@ -23,6 +23,8 @@ func WithCloseTimeout(timeout time.Duration) Option {
 //
 // Close does not wait for a function that has lost its leadership, or whose own goroutine calls Close. If a function still runs, its
 // leadership is lost, but passes on only when its lease expires.
+//
+// Close treats the functions of [Client.Work] and their slots in the same way, but also waits for those that have lost their slots.
 //
 // In the same time, Close deregisters instances, releases strict caches, and revokes the sessions that hold no lock. It ends the contexts
 // of all other leases and locks, but lets them expire, because their work may still run. The client of etcd is closed only if [Connect]
@@ -39,35 +41,43 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// stopWork returns the terms whose work has finished.
-func (c *Client) stopWork() (finished []*term) {
-	terms, caller := c.terms.stop(), goroutineID()
+// stopWork returns channels that are closed when the locks of finished work are released.
+func (c *Client) stopWork() (released []chan struct{}) {
+	terms, memberships, caller := c.terms.stop(), c.memberships.stop(), goroutineID()
 	// This comes first, because two functions that call Close would otherwise wait for each other.
 	for _, t := range terms {
 		if t.goroutine == caller {
 			t.abandon()
 		}
 	}
+	for _, m := range memberships {
+		m.excuse(caller)
+	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.closeTimeout)
 	defer cancel()
 	for _, t := range terms {
 		if t.awaitWork(ctx) {
-			finished = append(finished, t)
+			released = append(released, t.released)
 		} else {
 			t.abandon()
 			c.log.Warn("closing while a leader still works; its lease will expire", "election", t.name)
 		}
 	}
-	return finished
+	for _, m := range memberships {
+		// After the timeout, the worker abandons its session by itself.
+		select {
+		case <-m.finished:
+		case <-ctx.Done():
+		}
+		released = append(released, m.released)
+	}
+	return released
 }
 
-func (c *Client) flush(finished []*term) {
+func (c *Client) flush(released []chan struct{}) {
 	ctx, cancel := context.WithTimeout(c.ctx, min(c.timeout, flushTimeoutMax))
 	defer cancel()
-	pending := c.touchBatches.stop()
-	for _, t := range finished {
-		pending = append(pending, t.released)
-	}
+	pending := append(c.touchBatches.stop(), released...)
 	for _, r := range c.releases.stop() {
 		done := make(chan struct{})
 		pending = append(pending, done)

@@ -45,6 +45,7 @@ type member struct {
 	kv      pb.KVClient
 	watches pb.WatchClient
 	leases  tenurepb.LeasesClient
+	pools   tenurepb.PoolsClient
 }
 
 func newMember(c *Client, endpoint string) (*member, error) {
@@ -61,6 +62,7 @@ func newMember(c *Client, endpoint string) (*member, error) {
 	renewals.redialing = calls.redialing
 	m := &member{link: calls, renewals: renewals, idle: make(chan *renewalStream, idleStreamsMax)}
 	m.kv, m.watches, m.leases = pb.NewKVClient(m), heartbeatClient{m}, tenurepb.NewLeasesClient(m)
+	m.pools = tenurepb.NewPoolsClient(m)
 	m.etcd = clientv3.NewKVFromKVClient(m.kv, nil)
 	return m, nil
 }

@@ -34,9 +34,13 @@ var (
 	ErrNoLeader = errors.New("tenure: the election has no leader")
 	// ErrNoCandidate means that no waiter has the value of the chosen successor.
 	ErrNoCandidate = errors.New("tenure: no candidate with this value is waiting")
+	// ErrNoPool means that a pool does not exist.
+	ErrNoPool = errors.New("tenure: the pool does not exist; to create it, give its number of slots")
+	// ErrSlotMoves is why [Client.Work] stops the work on a slot that must pass on. The slot is held until the work returns.
+	ErrSlotMoves = errors.New("tenure: the slot must pass on; finish the work")
 	// ErrClosed means that the [Client] was closed.
 	ErrClosed = errors.New("tenure: the client is closed")
-	// ErrAtRisk is why [Client.Lead] stops its function when renewals fail.
+	// ErrAtRisk is why [Client.Lead] and [Client.Work] stop their functions when renewals fail.
 	ErrAtRisk = errors.New("tenure: the lease is at risk, because renewals fail; stop the work")
 	// ErrLost matches every [LostError].
 	ErrLost = errors.New("tenure: no longer held")
@@ -183,6 +187,14 @@ func lockedIfRestored(name string, err error) error {
 		return err
 	}
 	return &LockedError{Name: name, lockWait: status.Convert(err).Message()}
+}
+
+// poolError returns ErrNoPool if the cluster lacks the pool, and otherwise err.
+func poolError(pool string, err error) error {
+	if code(err) == codes.NotFound {
+		return fmt.Errorf("%w (pool %q)", ErrNoPool, pool)
+	}
+	return err
 }
 
 // isProxyFailure says whether a proxy has responded with an HTTP status of 5xx. Except for 502 to 504, gRPC gives them the code Unknown.

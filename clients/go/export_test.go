@@ -20,6 +20,9 @@ func Suspend(l *Lock) {
 	lease.deadline -= lease.ttl / 4
 }
 
+// SuspendSlot is like Suspend.
+func SuspendSlot(s *Slot) { Suspend(s.lock) }
+
 // EntryGroupCount returns how many groups of callers have not entered the queue of a lock yet.
 func EntryGroupCount(s *Session, name string) int {
 	s.mu.Lock()

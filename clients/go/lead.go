@@ -31,13 +31,8 @@ func (c *Client) Lead(
 	} else if err := errors.Join(checkName(name), checkValue(value)); err != nil {
 		return err
 	}
-	var spec Spec
-	for _, option := range options {
-		option(&spec)
-	}
 	for {
 		isDone, err := c.serveTerm(ctx, name, value, work, options)
-		lost, isLost := errors.AsType[*LostError](err)
 		switch {
 		case isDone:
 			return err
@@ -45,14 +40,24 @@ func (c *Client) Lead(
 			return context.Cause(ctx)
 		case c.terms.ctx.Err() != nil:
 			return ErrClosed
-		case isLost && lost.Lease == spec.Parent:
-			return err
-		case !isLost && !errors.Is(err, ErrAtRisk) && !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrStoreFull):
+		case !endsOnlyTerm(err, options):
 			return err
 		}
 		c.log.Warn("campaigning again", "election", name, "error", err)
 		sleep(ctx, campaignPause)
 	}
+}
+
+// endsOnlyTerm says whether a new session with the same options may succeed after this error.
+func endsOnlyTerm(err error, options []SessionOption) bool {
+	var spec Spec
+	for _, option := range options {
+		option(&spec)
+	}
+	if lost, isLost := errors.AsType[*LostError](err); isLost {
+		return lost.Lease != spec.Parent
+	}
+	return errors.Is(err, ErrAtRisk) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrStoreFull)
 }
 
 // serveTerm campaigns once. isDone says that work has returned without being stopped.

@@ -31,12 +31,15 @@ import (
 type command struct {
 	Op, Name, Key, Value, Holder, Resource, Prefix string
 	Service, Set, User, Token, File                string
+	Pool, Address                                  string
 
 	Namespace          *string
 	Count, Times       int
+	Slot, Slots        int
 	Permits            *int
 	Shared, Strict     bool
 	Healthy, Ephemeral bool
+	One, Hangs         bool
 	ID                 identifier
 	Parent             tenure.LeaseID
 	GraceMs            int64  `json:"grace_ms"`
@@ -78,6 +81,7 @@ type driver struct {
 	cache   *tenure.Cache
 	leading map[string]*tenure.Leadership
 	leases  map[tenure.LeaseID]*tenure.Lease
+	pools   *pools
 
 	webByNamespace map[string]*tenure.WebSessions
 	registrations  map[string]*tenure.Registration
@@ -94,7 +98,7 @@ var (
 )
 
 func main() {
-	d := driver{locks: map[string][]*tenure.Lock{}, leading: map[string]*tenure.Leadership{}}
+	d := driver{locks: map[string][]*tenure.Lock{}, leading: map[string]*tenure.Leadership{}, pools: newPools()}
 	d.leases, d.registrations = map[tenure.LeaseID]*tenure.Lease{}, map[string]*tenure.Registration{}
 	d.lists, d.readers = map[string]*tenure.InstanceList{}, map[string]*tenure.ConfigReader{}
 	d.webByNamespace = map[string]*tenure.WebSessions{}
@@ -221,6 +225,8 @@ func (d *driver) run(c command) (reply fields, err error) {
 		return fields{"value": string(kv.Value)}, nil
 	case "web_create", "web_get", "web_increment", "web_rotate", "web_end", "web_end_user":
 		return d.runWeb(c)
+	case "pool_work", "slot_finish", "slot_put", "pool_set", "pool_holders":
+		return d.pools.run(d.client, c)
 	case "lead":
 		go lead(d.client, c)
 		return nil, nil
