@@ -500,7 +500,7 @@ class Client(ClientBase, _Closing):
         arguments.function(work)
         core, request = self._core, Request.of(name, None, value=value)
         campaign = functools.partial(core.locks.campaign, core.grant_spec_factory(LeaseSpec(ttl, holder)), request)
-        with termination.closing_first(self._cores.close):
+        async with termination.closing_first_async(self._cores.close):
             while True:
                 leadership = None
                 try:
