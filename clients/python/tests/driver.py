@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from typing import Any
 
 import tenure
-from tenure import Cause, config, services
+from tenure import Cause, config, pools, services
 from tenure.web_sessions import Content, WebSessions
 
 type Reply = dict[str, object] | None
@@ -86,6 +86,9 @@ class Recipes:
         self.registrations: dict[str, services.Registration] = {}
         self.followers: dict[str, services.Follower] = {}
         self.configs: dict[str, config.Reader] = {}
+        self.pools: dict[str, pools.Follower] = {}
+        self.slots: dict[int, pools.Slot] = {}
+        self.may_finish = threading.Event()
         self.web = functools.cache(lambda namespace: WebSessions(client, namespace=namespace))
 
     def get(self, key: str) -> Reply:
@@ -161,6 +164,41 @@ class Recipes:
             emit("stopped", name=name, at_ns=now_ns())
 
         background(lambda: self.client.lead(name, work, ttl=ttl_ms / 1000))
+
+    def pool_work(self, pool: str, ttl_ms: int, hangs: bool = False, **options: Any) -> None:
+        def work(slot: pools.Slot) -> None:
+            def report(event: str) -> None:
+                emit(event, slot=slot.number, token=slot.token, at_ns=now_ns())
+
+            self.slots[slot.number] = slot
+            report("slot_started")
+            slot.wait_lost()
+            report("slot_stopping")
+            if hangs:
+                self.may_finish.wait()
+            report("slot_ended")
+
+        def run() -> None:
+            try:
+                pools.work(self.client, pool, work, ttl=ttl_ms / 1000, **options)
+            except tenure.TenureError as error:
+                emit("pool_failed", message=str(error))
+
+        background(run)
+
+    def slot_finish(self) -> None:
+        self.may_finish.set()
+
+    def slot_put(self, slot: int, key: str, value: str) -> None:
+        self.slots[slot].put(key, value)
+
+    def pool_set(self, pool: str, slots: int) -> None:
+        pools.configure(self.client, pool, slots=slots)
+
+    def pool_holders(self, pool: str) -> Reply:
+        if pool not in self.pools:
+            self.pools[pool] = pools.follow(self.client, pool)
+        return {"addresses": [holder.address if holder else None for holder in self.pools[pool].latest()]}
 
     def shutdown(self) -> None:
         self.client.close()

@@ -1,6 +1,6 @@
 """Sessions, locks, elections and caches on a Tenure cluster: `Client` for threads, and `aio.Client` for asyncio."""
 
-from . import aio, config, services, web_sessions
+from . import aio, config, pools, services, web_sessions
 from ._kv import Compare, Delete, Get, KeyValue, Operation, Put, TxnResult
 from ._leases.hold import State
 from ._leases.spec import LeaseSpec
@@ -72,6 +72,7 @@ __all__ = [
     "Watch",
     "aio",
     "config",
+    "pools",
     "services",
     "web_sessions",
 ]

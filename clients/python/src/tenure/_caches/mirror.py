@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import math
+from collections.abc import Callable, Mapping
 
 from .. import _arguments as arguments
 from .._arguments import Text
@@ -16,6 +17,9 @@ from .._watch import Watch, Watches
 from .._wire import etcd
 from ..errors import Closed, InvalidArgument, TenureError, Unavailable
 from .strict import StrictLease
+
+# None marks a deleted key.
+type Changes = Mapping[bytes, KeyValue | None]
 
 # The value of a key that is being computed.
 FILLING = b"\0filling"
@@ -36,6 +40,8 @@ class Mirror:
         self.confirmed_at = -math.inf
         self.is_closed, self.is_strict = False, strict_lease is not None
         self.cluster = watches.cluster
+        # The loop calls it after each update of the copy. After a load, all keys count as changed.
+        self.on_change: Callable[[Changes], None] | None = None
         self._strict_lease = strict_lease
         self._watches = watches.apart()
         self._key_range = arguments.key_range(self.prefix, prefix=True)
@@ -191,6 +197,7 @@ class Mirror:
         everything = etcd.RangeRequest(key=self._key_range[0], range_end=self._key_range[1])
         response = await self.cluster.load("/etcdserverpb.KV/Range", everything, etcd.RangeResponse)
         self._history_id = history_id
+        old_keys = self._keys
         self._keys = {kv.key: key_value(kv) for kv in response.kvs}
         self._cluster_id = response.header.cluster_id
         self.revision = self._changed_at = response.header.revision
@@ -199,6 +206,8 @@ class Mirror:
         self._moved.set()
         if self._strict_lease:
             self._strict_lease.loaded(self._cluster_id, self.revision)
+        if self.on_change:
+            self.on_change(dict.fromkeys(old_keys) | self._keys)
 
     async def _run(self) -> None:
         while True:
@@ -235,6 +244,8 @@ class Mirror:
             self._moved.set()
             if self._strict_lease:
                 self._strict_lease.moved(self.revision, has_changed=bool(changes))
+            if self.on_change:
+                self.on_change(changes)
 
     async def _has_same_history(self) -> bool:
         """A server on an old copy of its directory keeps its history ID, so the keys are compared too."""

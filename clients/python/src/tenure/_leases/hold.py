@@ -18,10 +18,11 @@ from ..errors import Cause, Loss
 # These tell the holder of a lock to stop. The client keeps the lock while it waits for that.
 CLOSING = Loss(Cause.RELEASED, "the client was closed")
 SESSION_CLOSING = Loss(Cause.RELEASED, "its session was closed")
+SLOT_CLOSING = Loss(Cause.RELEASED, "its slot must pass on")
 
 
 def is_closing(loss: Loss | None) -> bool:
-    return loss is CLOSING or loss is SESSION_CLOSING
+    return loss is CLOSING or loss is SESSION_CLOSING or loss is SLOT_CLOSING
 
 
 class State(enum.Enum):

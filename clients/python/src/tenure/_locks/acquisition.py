@@ -152,6 +152,13 @@ class Locks:
         acquisition, claim = await self._acquire(session, request, *_limits(request))
         return Entry(acquisition, claim, lambda left: self.take(session, request.repeated(left)))
 
+    def adopt(self, session: Lease, name: bytes, token: int) -> tuple[Acquisition, Claim]:
+        """For a claim that the cluster has written. It gets no watch, so the caller must report its loss."""
+        claim = Claim(self._watches, session, Request.of(name, None))
+        claim.token = token
+        # Nobody waits in the local queue of such claims, so they share one.
+        return Acquisition(session, self._local_queues.of(session, b""), claim), claim
+
     async def upgrade(
         self, holders: Collection[Entry], request: Request, again: Callable[[float], Work[Entry]]
     ) -> Entry:

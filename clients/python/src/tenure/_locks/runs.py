@@ -1,5 +1,5 @@
 """Tracks runs, so that closing the client or a session does not pass on their locks too early. A run is the work under one
-entry of a lock, until its release. For `lead` and `locked`, that is a function which the library calls.
+entry of a lock, until its release. For `lead`, `locked` and pools, that is a function which the library calls.
 """
 
 import asyncio
@@ -51,7 +51,7 @@ class Runs:
     """The coroutines run in the client's loop, and the other public methods in the program's threads."""
 
     def __init__(self, leases: Leases) -> None:
-        self.is_closing = False
+        self.closing = asyncio.Event()
         self._leases = leases
         self._runs: dict[Hold, Run] = {}
         # The runs whose locks a revoke of each lease would release.
@@ -60,6 +60,10 @@ class Runs:
         self._waiting: dict[asyncio.Task[Any], Owner | None] = {}
         self._changed = asyncio.Event()
         self._abandoned: list[str] = []
+
+    @property
+    def is_closing(self) -> bool:
+        return self.closing.is_set()
 
     def current(self) -> list[Run]:
         """The functions that the caller is part of."""
@@ -78,16 +82,20 @@ class Runs:
     ) -> Entry:
         """A nested run is a step of another one, so it may start while the client closes."""
         entry = await (take() if is_nested else self._until_closing(take, owner))
+        self.add(entry, owner, is_function=is_function)
+        return entry
+
+    def add(self, entry: Entry, owner: Owner, *, is_function: bool) -> None:
+        """For the loop. The run lasts until the release of the entry, or until `forget`."""
         self._runs[entry] = run = Run(entry, owner, is_function)
-        entry.on_released = self._forget
+        entry.on_released = self.forget
         run.cleanup.callback(run.ended.set)
         for lease in entry.acquisition.session.chain():
             (dependent := self._dependent.setdefault(lease, set())).add(run)
             run.cleanup.callback(dependent.discard, run)
         if not is_function:
             # A program need not release a lock that has ended with its session.
-            run.cleanup.enter_context(entry.claim.listening(lambda: self._forget(entry)))
-        return entry
+            run.cleanup.enter_context(entry.claim.listening(lambda: self.forget(entry)))
 
     def note_block(self, entry: Entry, owner: Owner) -> None:
         if run := self._runs.get(entry):
@@ -113,9 +121,10 @@ class Runs:
 
     def note_refused_release(self, entry: Entry) -> None:
         """The client no longer accepts calls, but it may not have revoked its sessions yet."""
-        self._leases.cluster.runner.post(self._forget, entry)
+        self._leases.cluster.runner.post(self.forget, entry)
 
-    def _forget(self, entry: Entry) -> None:
+    def forget(self, entry: Entry) -> None:
+        """For the loop."""
         if run := self._runs.pop(entry, None):
             run.cleanup.close()
         self._changed.set()
@@ -159,7 +168,7 @@ class Runs:
 
     async def stop(self, timeout: float) -> None:
         """Tells all runs to stop, and waits for them."""
-        self.is_closing = True
+        self.closing.set()
         owners = self._owners()
         for task, owner in self._waiting.items():
             if owner not in owners:
@@ -179,13 +188,11 @@ class Runs:
     async def abandon(self) -> None:
         """Lets the locks of the remaining runs expire."""
         await self._wait_for_runs(EXIT_TIMEOUT)
-        for entry in [run.entry for run in self._runs.values() if not run.entry.is_released and not run.is_finished]:
-            self._abandoned.append(entry.claim.request.title)
-            # A revoke of any of these would release it.
-            lease: Hold | None = entry.claim.lease
-            while isinstance(lease, Lease):
-                self._leases.let_go(lease, "the client was closed")
-                lease = lease.parent
+        claims = [run.entry.claim for run in self._runs.values() if not run.entry.is_released and not run.is_finished]
+        self._abandoned += (claim.request.title for claim in claims)
+        # A revoke of any of these would release a lock. Thousands of slots can share one lease.
+        for lease in {hold for claim in claims for hold in claim.chain() if isinstance(hold, Lease)}:
+            self._leases.let_go(lease, "the client was closed")
 
     def of_caller(self, sessions: Sequence[Lease], *, blocks_thread: bool) -> set[Run]:
         """The runs that give up their locks because they close these sessions."""
