@@ -32,7 +32,8 @@ func WithCloseTimeout(timeout time.Duration) Option {
 func (c *Client) Close() error {
 	wasOpen := c.ctx.Err() == nil
 	if wasOpen {
-		c.flush(c.stopWork())
+		leases := c.liveLeases()
+		c.flush(c.stopWork(), leases)
 	}
 	c.shutDown()
 	if c.closeEtcd != nil && wasOpen {
@@ -74,7 +75,7 @@ func (c *Client) stopWork() (released []chan struct{}) {
 	return released
 }
 
-func (c *Client) flush(released []chan struct{}) {
+func (c *Client) flush(released []chan struct{}, earlier []*Lease) {
 	ctx, cancel := context.WithTimeout(c.ctx, min(c.timeout, flushTimeoutMax))
 	defer cancel()
 	pending := append(c.touchBatches.stop(), released...)
@@ -92,7 +93,7 @@ func (c *Client) flush(released []chan struct{}) {
 		case <-ctx.Done():
 		}
 	}
-	if err := c.revoke(ctx, "", c.endSessions(), nil); err != nil || ctx.Err() == context.DeadlineExceeded {
+	if err := c.revoke(ctx, "", c.endSessions(earlier), nil); err != nil || ctx.Err() == context.DeadlineExceeded {
 		c.log.Warn("closing before all leases were released and all web sessions were renewed")
 	}
 }
@@ -100,17 +101,22 @@ func (c *Client) flush(released []chan struct{}) {
 // releaser has a lease that is useless without the client.
 type releaser interface{ releaseAtClose() }
 
-// endSessions returns the sessions that can be revoked, because no lock depends on them.
-func (c *Client) endSessions() (unused []*Lease) {
+func (c *Client) liveLeases() []*Lease {
 	c.mu.Lock()
-	leases := slices.Collect(maps.Values(c.leases))
-	c.mu.Unlock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Values(c.leases))
+}
+
+// endSessions returns the sessions that can be revoked, because no lock depends on them. That includes the locks of the earlier leases,
+// which Close may have left to expire.
+func (c *Client) endSessions(earlier []*Lease) (unused []*Lease) {
+	leases := c.liveLeases()
 	// From now on, they acquire no lock.
 	for _, l := range leases {
 		l.cancel(&LostError{Lease: l.id, Loss: Released, Detail: ErrClosed})
 	}
 	inUse := map[*Lease]bool{}
-	for _, l := range leases {
+	for _, l := range slices.Concat(leases, earlier) {
 		for used := l; used != nil && (l.lockCount.Load() > 0 || !l.isSession.Load()); used = used.parent {
 			inUse[used] = true
 		}

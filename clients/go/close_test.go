@@ -99,6 +99,21 @@ func TestCloseLetsTheLeaseOfARunningLeaderExpire(t *testing.T) {
 	equal(t, c.keyCount(admin, "e/"), 1)
 }
 
+func TestCloseKeepsTheParentOfALeaseThatMustExpire(t *testing.T) {
+	c, admin, ctx := start(t, 1)
+	client := c.connect(clientv3.Config{}, tenure.WithCloseTimeout(10*time.Millisecond))
+	parent, started, finish := c.session(client), make(chan struct{}), make(chan struct{})
+	defer close(finish)
+	go client.Lead(ctx, "e", "", func(context.Context, *tenure.Leadership) error {
+		close(started)
+		<-finish
+		return nil
+	}, tenure.WithTTL(time.Hour), tenure.WithParent(parent.ID()))
+	receive(t, started)
+	ok(t, client.Close())
+	equal(t, c.keyCount(admin, "e/"), 1)
+}
+
 func TestCloseNeverWaitsForItsCaller(t *testing.T) {
 	c, admin, ctx := start(t, 1)
 	client := c.connect(clientv3.Config{}, tenure.WithCloseTimeout(time.Hour))
