@@ -260,10 +260,12 @@ class Pool:
 
     def fill(self) -> None:
         """Which workers receive slots depends on their age. So they join in turn, and the measured ones are spread."""
-        self.servers.tenure("pool", "set", self._name, f"--slots={SLOT_COUNT}")
+        # At the full size, the first workers would start thousands of works only to stop them again.
+        self._resize(WORKER_COUNT)
         for later_count in reversed(range(WORKER_COUNT)):
             self._add("rust" if later_count % MEASURED_EVERY else self._interface)
             self._workers[-1].expect("slot_started")
+        self._resize(SLOT_COUNT)
         self._wait_until_even()
 
     def join(self) -> int:
@@ -301,9 +303,12 @@ class Pool:
 
     def close(self) -> None:
         # Otherwise, the last workers would start all slots while the others are killed.
-        self.servers.tenure("pool", "set", self._name, "--slots=1")
+        self._resize(1)
         for worker in {*self._workers, *self._measured}:
             worker.crash()
+
+    def _resize(self, slot_count: int) -> None:
+        self.servers.tenure("pool", "set", self._name, f"--slots={slot_count}")
 
     def _add(self, interface: str, pause_seconds: float = 0) -> int:
         worker = CommandWorker(self.servers, self._name) if interface == COMMAND else self._start_driver(interface)
