@@ -27,6 +27,7 @@ curl() {
         ("agent.md", "# The agent", ['"Status":"passing"', "1 1 8080 7f000001.addr.dc1.consul."]),
         ("agent.md", "## Select instances", ["api-2"]),
         ("any-language.md", "## Take a lock", ['"ttl_ms":10000', '{"valid_ms":', '{"key":"locks/orders/']),
+        ("any-language.md", "## Work in a pool", ['{"slot":0,"order":"work"}', '{"slot":1,"order":"work"}']),
         ("any-language.md", "## Elections", ['{"value":"10.0.0.7"}']),
         ("any-language.md", "## Register an instance", ['{"id":"web-1","state":"critical","output":"no database"}']),
         ("integrations.md", "## Consul's keys", ['truehello["app/greeting"]']),

@@ -29,7 +29,7 @@ pub enum ReportError {
     HolderChanged { lock: Bytes, token: i64 },
     #[error("pool {} does not exist", shown(.0.as_bytes()))]
     NoPool(String),
-    #[error("pool {} still has workers, so nothing was changed; stop them first", shown(.0.as_bytes()))]
+    #[error("pool {} still has workers or locked slots, so nothing was changed; stop them first", shown(.0.as_bytes()))]
     PoolInUse(String),
     /// Reading the history of the lock timed out.
     #[error("the cluster did not return the history of the lock in time")]

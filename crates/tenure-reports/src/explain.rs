@@ -27,7 +27,7 @@ use renewals::{last_renewals, was_never_renewed};
 
 pub use cause::Cause;
 pub use key::{Fate, Gap, KeyExplanation, Loss, explain_key};
-pub use outlook::{Outlook, Place, Standing};
+pub use outlook::{CLAIMS_SHOWN_MAX, Outlook, Place, Standing};
 pub use timeline::{Event, Holder, Moment};
 
 /// The result of [`explain()`]: the state of a lease, its history, and the cause of its end.

@@ -105,14 +105,18 @@ pub async fn details(client: &Client, name: &str) -> Result<Details, ReportError
     Ok(Details { summary, workers: workers(&pool, &holders(client, &pool).await?), slots })
 }
 
-/// It fails while the pool has workers. They would create it again.
+/// It fails while the pool has workers, or anyone has a claim on a slot.
 pub async fn remove(client: &Client, name: &str) -> Result<(), ReportError> {
     let all = key_range(Some(name))?;
     let keys = Keys::new(name);
-    let workers = KeyRange::prefix(keys.workers());
+    let is_empty = |prefix| {
+        let KeyRange { key, range_end } = KeyRange::prefix(prefix);
+        Compare::create_revision(key).equal(0).up_to(range_end)
+    };
     let txn = Txn::new()
         .when(Compare::create_revision(keys.slot_count()).greater(0))
-        .when(Compare::create_revision(workers.key).equal(0).up_to(workers.range_end))
+        .when(is_empty(keys.workers()))
+        .when(is_empty(keys.slot_count() + "/"))
         .then(Delete::new(all))
         .otherwise(Get::key(keys.slot_count()));
     let response = client.txn(txn).await?;

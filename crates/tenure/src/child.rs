@@ -108,6 +108,7 @@ pub struct Options<'a> {
     has_own_group: bool,
     witness: Option<&'a Witness>,
     tally: Option<&'a Tally>,
+    open_files_max: Option<u64>,
     supervisor: process::Command,
 }
 
@@ -129,6 +130,12 @@ impl<'a> Options<'a> {
         self
     }
 
+    /// Gives the command this soft limit, instead of that of this process.
+    pub fn open_files_max(mut self, limit: Option<u64>) -> Self {
+        self.open_files_max = limit;
+        self
+    }
+
     /// For one of several commands under the same lease, instead of [`Options::witness`].
     pub fn tally(mut self, tally: &'a Tally) -> Self {
         self.tally = Some(tally);
@@ -146,7 +153,16 @@ impl<'a> Options<'a> {
     ///
     /// Cancel-safe: the command starts in the last poll.
     pub async fn start(self) -> Result<Child> {
-        let Options { command, leftovers, time_left, has_own_group, witness, tally, mut supervisor } = self;
+        let Options {
+            command,
+            leftovers,
+            time_left,
+            has_own_group,
+            witness,
+            tally,
+            open_files_max,
+            mut supervisor,
+        } = self;
         ensure!(
             time_left.is_none() || processes::are_visible(),
             "cannot supervise the command, because {}",
@@ -173,6 +189,7 @@ impl<'a> Options<'a> {
         supervisor.arg("supervise").arg(format!("--control={}", theirs.as_raw_fd()));
         let _own_process = witness.and_then(|witness| witness.add_args(&mut supervisor));
         let _tally = tally.map(|tally| tally.count_start(&mut supervisor)).transpose()?;
+        supervisor.args(open_files_max.map(|limit| format!("--open-files-max={limit}")));
         supervisor.args(match leftovers {
             Leftovers::Await => None,
             Leftovers::Kill => Some(format!("--kill-leftovers-after-ms={}", LEFTOVERS_MAX.as_millis())),
@@ -252,6 +269,7 @@ impl Child {
             has_own_group: false,
             witness: None,
             tally: None,
+            open_files_max: None,
             supervisor: process::Command::new(os::own_program()),
         }
     }

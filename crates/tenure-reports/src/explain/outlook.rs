@@ -39,6 +39,9 @@ pub enum Standing {
     Claiming { places: Vec<Place> },
 }
 
+/// The worker of a pool can have thousands of claims. Texts name only this many, and JSON has all.
+pub const CLAIMS_SHOWN_MAX: usize = 5;
+
 /// A place in the queue for a resource. Nobody is ahead of the holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Place {
@@ -105,5 +108,6 @@ impl fmt::Display for Place {
 }
 
 fn and(parts: &[impl ToString]) -> String {
-    parts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
+    let more = (parts.len() > CLAIMS_SHOWN_MAX).then(|| format!("{} more", parts.len() - CLAIMS_SHOWN_MAX));
+    Vec::from_iter(parts.iter().take(CLAIMS_SHOWN_MAX).map(ToString::to_string).chain(more)).join(" and ")
 }

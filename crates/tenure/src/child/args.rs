@@ -16,6 +16,9 @@ pub struct Supervise {
     /// Descriptor of the pipe that counts the commands under the same lease
     #[arg(long)]
     pub tally: Option<i32>,
+    /// The soft limit of open files for the command [default: that of the parent]
+    #[arg(long)]
+    pub open_files_max: Option<u64>,
     /// How long processes may outlive the command [default: no limit]
     #[arg(long)]
     pub kill_leftovers_after_ms: Option<u64>,

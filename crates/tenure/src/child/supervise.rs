@@ -21,7 +21,9 @@ use anyhow::{Result, anyhow};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::{Errno, ioctl_fionbio},
-    process::{Pid, Signal, WaitOptions, getpid, kill_process, setsid, wait},
+    process::{
+        Pid, Resource, Rlimit, Signal, WaitOptions, getpid, getrlimit, kill_process, setrlimit, setsid, wait,
+    },
 };
 use tenure_client::witness::ReleaseToken;
 
@@ -102,6 +104,12 @@ impl Supervisor {
         command.args(arguments);
         if args.control.is_none() {
             command.stdin(Stdio::null());
+        }
+        if args.open_files_max.is_some() {
+            setrlimit(
+                Resource::Nofile,
+                Rlimit { current: args.open_files_max, ..getrlimit(Resource::Nofile) },
+            )?;
         }
         // No signal may end this process. The command inherits ignored signals, but not handlers.
         for signal in signals::passed_on().filter(|signal| !sys::is_ignored(*signal)) {

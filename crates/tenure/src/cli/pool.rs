@@ -50,7 +50,8 @@ Examples:
 /// As under `lock run`, the commands are stopped if the lease cannot be renewed. The worker then joins again. It also waits for the cluster
 /// at its start.
 ///
-/// On SIGTERM or SIGINT, the worker stops all commands, leaves the pool, and exits with code 0.
+/// Signals are passed to all commands. After SIGTERM, SIGINT or SIGQUIT, the worker waits for their end, leaves the pool, and exits with code
+/// 0. Other signals, such as SIGHUP, end the worker only if they kill a command.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:

@@ -1,6 +1,8 @@
 //! `tenure pool`, with real commands.
 
-use crate::harness::{Endpoints, Process, Server, Signal, is_alive, is_stopped, run, send_signal, wait_for};
+use crate::harness::{
+    Endpoints, Process, Server, Signal, TENURE, is_alive, is_stopped, program, run, send_signal, wait_for,
+};
 
 /// Each command prints its slot and its process ID.
 const WORK: &str = "echo $TENURE_SLOT $$; exec sleep 600";
@@ -55,13 +57,46 @@ fn a_command_that_exits_is_started_again_unless_it_has_an_id() {
 }
 
 #[test]
+fn a_signal_does_not_interrupt_the_cleanup_of_commands() {
+    let server = Server::start();
+    let script =
+        "trap 'kill $!; sleep 0.3; echo cleanup $?; exit' TERM; sleep 600 & echo $TENURE_SLOT $$; wait";
+    let mut stopped = worker(&server, "a --slots 2", script);
+    started(&stopped, 2);
+    stopped.signal(Signal::TERM);
+    assert_eq!([stopped.stdout.line(), stopped.stdout.line()], ["cleanup 0"; 2]);
+    assert!(stopped.wait().success());
+
+    let mut killed = worker(&server, "a", WORK);
+    started(&killed, 2);
+    killed.signal(Signal::USR1);
+    assert_eq!(killed.wait().code(), Some(128 + Signal::USR1.as_raw()));
+}
+
+#[test]
+fn many_slots_need_no_higher_limit_of_files_and_fit_a_row() {
+    let server = Server::start();
+    let script = r#"ulimit -Sn 64; exec "$0" --endpoints "$1" pool run a --slots 8 --ttl 1h -- sh -c "$2""#;
+    let work = "echo $TENURE_SLOT $(ulimit -Sn); exec sleep 600";
+    let worker = Process::start(program("sh", &["-c", script, TENURE, &server.endpoints(), work]));
+    assert_eq!(started(&worker, 8), Vec::from_iter((0..8).map(|slot| (slot, 64))));
+    let row = server.done(&["lock", "who", "/pools/a/slots/7"]);
+    assert!(row.contains("  /pools/a/slots/7, ") && row.contains(", 3 more "), "{row}");
+    assert!(server.done(&["lease", "explain", "/pools/a/slots/7"]).contains(" and 3 more"));
+}
+
+#[test]
 fn mistakes_have_their_exit_codes() {
     let server = Server::start();
     server.done(&["pool", "set", "a", "--slots", "2"]);
     server.done(&["pool", "set", "busy", "--slots", "1"]);
     let busy = worker(&server, "busy", WORK);
     started(&busy, 1);
+    server.done(&["pool", "set", "locked", "--slots", "1"]);
+    let locker = server.spawn(&["lock", "run", "/pools/locked/slots/0", "--ttl=1h", "--", "sleep", "600"]);
+    locker.stderr.wait_for("acquired");
     for (words, code, text) in [
+        ("rm locked", 4, "locked slots"),
         ("run a --slots 3 -- true", 4, "has 2 slots, not 3"),
         ("run b -- true", 3, "does not exist"),
         ("run a -- /nowhere", 127, "cannot run /nowhere"),
@@ -76,7 +111,7 @@ fn mistakes_have_their_exit_codes() {
         assert!(found == Some(code) && errors.contains(text), "{words}: {found:?} {errors}");
     }
     server.done(&["pool", "rm", "a"]);
-    assert_eq!(server.done(&["pool", "ls", "-o", "name"]), "busy\n");
+    assert_eq!(server.done(&["pool", "ls", "-o", "name"]), "busy\nlocked\n");
 }
 
 #[test]

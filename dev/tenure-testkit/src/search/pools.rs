@@ -13,11 +13,13 @@ use super::world::{Host, Recipe, World, pick, sleep_ms};
 const POOL: &str = "orders";
 const SLOT_COUNT: usize = 7;
 
+type Work = (Host, Slot);
+
 #[derive(Clone, Default)]
 pub(super) struct Pools {
     holders: Rc<[Holders; SLOT_COUNT]>,
     /// The work that runs.
-    working: Rc<RefCell<Vec<Weak<(Host, Slot)>>>>,
+    working: Rc<RefCell<Vec<Weak<Work>>>>,
     /// No worker leaves during a check of the progress.
     is_calm: Rc<Cell<bool>>,
 }
@@ -47,7 +49,7 @@ impl Recipe for Pools {
     async fn check_progress(&self, world: &World, healthy: &[Host]) {
         self.is_calm.set(true);
         let is_even = async || {
-            let shares = Vec::from_iter(healthy.iter().map(|host| self.share_of(*host)));
+            let shares = Vec::from_iter(healthy.iter().map(|host| self.share_of(host)));
             let spread = shares.iter().max().zip(shares.iter().min()).map(|(most, fewest)| most - fewest);
             let is_even =
                 spread.is_none_or(|spread| spread <= 1 && shares.iter().sum::<usize>() == SLOT_COUNT);

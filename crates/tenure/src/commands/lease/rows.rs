@@ -6,6 +6,7 @@ use tenure_client::{
     LeaseId,
     leases::{Cause, Claim, Lease, State},
 };
+use tenure_reports::explain::CLAIMS_SHOWN_MAX;
 use tenure_reports::view::{Text, first_key};
 use tenure_text::show::{left, ordinal, rough};
 
@@ -120,7 +121,8 @@ fn resources(lease: &Lease) -> String {
         0 => shown(&claim.resource),
         ahead => format!("{} {}", shown(&claim.resource), ordinal(ahead.saturating_add(1))),
     };
-    let mut all: Vec<_> = lease.claims.iter().map(resource).collect();
+    let mut all: Vec<_> = lease.claims.iter().take(CLAIMS_SHOWN_MAX).map(resource).collect();
+    all.extend((lease.claims.len() > all.len()).then(|| format!("{} more", lease.claims.len() - all.len())));
     all.extend(
         lease
             .broken

@@ -13,9 +13,14 @@ use crate::{
 };
 
 pub async fn who(client: &Client, name: Bytes, out: &mut Out) -> Result<()> {
-    let Queue { leases, unlisted_count, .. } = locks::queue(client, &name).await.map_err(exit::of_report)?;
+    let Queue { mut leases, unlisted_count, .. } =
+        locks::queue(client, &name).await.map_err(exit::of_report)?;
     if unlisted_count > 0 {
         print::note(&format!("keys in the queue without a lease that you may see: {unlisted_count}"));
+    }
+    if out.format() == Format::Table {
+        // A row shows only the first claims.
+        leases.iter_mut().for_each(|lease| lease.claims.sort_by_key(|claim| claim.resource != name));
     }
     lease::print(&leases, out)
 }

@@ -1,14 +1,19 @@
 //! `tenure pool run`: a worker that runs a user's command for each of its slots.
 
-use std::{cell::RefCell, process::ExitStatus, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    process::ExitStatus,
+    time::Duration,
+};
 
 use anyhow::Result;
+use rustix::process::{Resource, Signal, getrlimit};
 use tenure_client::{Client, LockError, StopSignal, pool::Slot};
 use tenure_pool::Keys;
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    child::{Signals, Tally, Witness},
+    child::{Signals, Tally, Witness, is_stop},
     cli,
     commands::{lock::command_under, user_and_host},
     exit, print,
@@ -24,7 +29,17 @@ pub async fn run(client: &Client, witness: &Witness, args: cli::PoolRun) -> Resu
         witness.note_obstacles();
     }
     let (tally, standby) = witness.for_many_commands()?;
-    let runner = Runner { args: &args, tally, outcome: RefCell::new(None), is_done: Notify::new() };
+    // Each command takes eight descriptors.
+    let open_files_max = getrlimit(Resource::Nofile).current;
+    tenure_server::raise_descriptor_limit();
+    let runner = Runner {
+        args: &args,
+        tally,
+        open_files_max,
+        has_stop_signal: Cell::new(false),
+        outcome: RefCell::new(None),
+        is_done: Notify::new(),
+    };
     let holder = args.holder.clone().unwrap_or_else(user_and_host);
     // As under `lock run`, a command has as much time to stop as it needs.
     let session = witness.client(client).session(holder).ttl(args.ttl).close_timeout(Duration::MAX);
@@ -41,7 +56,7 @@ pub async fn run(client: &Client, witness: &Witness, args: cli::PoolRun) -> Resu
     }
     let shutdown = async {
         tokio::select! {
-            _ = signals.next_stop() => {}
+            _ = signals.next_stop() => runner.has_stop_signal.set(true),
             () = runner.is_done.notified() => {}
         }
     };
@@ -66,6 +81,10 @@ async fn report(mut problems: watch::Receiver<Option<String>>) {
 struct Runner<'a> {
     args: &'a cli::PoolRun,
     tally: Tally,
+    /// The limit that this process has inherited, and that its commands expect.
+    open_files_max: Option<u64>,
+    /// The commands have got that signal too. SIGTERM would interrupt their cleanup.
+    has_stop_signal: Cell<bool>,
     /// Why the worker ends without a signal.
     outcome: RefCell<Option<Result<()>>>,
     is_done: Notify,
@@ -78,8 +97,15 @@ impl Runner<'_> {
         let ended = self.execute(&slot, &stop).await;
         unfinished.0 = None;
         match ended {
-            Ok(_) if stop.is_set() => self.note(&format!("giving up slot {number}")),
-            Ok((_, true)) => self.finish(Ok(())),
+            Ok(_) if stop.is_set() => {}
+            Ok((_, Some(signal))) if is_stop(signal) => self.finish(Ok(())),
+            Ok((_, Some(signal))) => {
+                print::warn(&format!(
+                    "signal {} has ended the command of slot {number}; leaving the pool",
+                    signal.as_raw()
+                ));
+                self.finish(Err(exit::by_signal(signal.as_raw())));
+            }
             Ok((status, _)) if self.args.one || CANNOT_RUN.contains(&exit::code_of_status(status)) => {
                 self.finish(exit::like(status));
             }
@@ -89,29 +115,33 @@ impl Runner<'_> {
                     "the command of slot {number} has exited with code {code}; starting it again"
                 ));
             }
-            Err(error) => self.finish(Err(error)),
+            // If this worker exited, its slots could overload the others too.
+            Err(error) => print::warn(&format!(
+                "cannot start the command of slot {number}, and trying again: {error:#}"
+            )),
         }
     }
 
-    /// Also returns whether a signal for this process has ended the command.
-    async fn execute(&self, slot: &Slot, stop: &StopSignal) -> Result<(ExitStatus, bool)> {
+    /// Also returns the signal for this process that has ended the command.
+    async fn execute(&self, slot: &Slot, stop: &StopSignal) -> Result<(ExitStatus, Option<Signal>)> {
         self.note(&format!("working on slot {}, token {}", slot.number(), slot.token()));
         let mut signals = Signals::for_one_of_many()?;
         let lock = Keys::new(&self.args.pool.name).lock(slot.number());
         let mut child = command_under(lock.as_bytes(), slot.lock(), &self.args.command)
             .env("TENURE_SLOT", slot.number().to_string())
+            .open_files_max(self.open_files_max)
             .tally(&self.tally)
             .start()
             .await?;
-        let (status, signal) = tokio::select! {
+        tokio::select! {
             biased;
-            ended = child.wait_or_stop(&mut signals) => ended,
-            () = stop.wait() => {
-                child.terminate();
-                child.wait_or_stop(&mut signals).await
-            }
-        };
-        Ok((status, signal.is_some()))
+            ended = child.wait_or_stop(&mut signals) => return Ok(ended),
+            () = stop.wait() => self.note(&format!("giving up slot {} when its command has ended", slot.number())),
+        }
+        if !self.has_stop_signal.get() {
+            child.terminate();
+        }
+        Ok(child.wait_or_stop(&mut signals).await)
     }
 
     fn finish(&self, outcome: Result<()>) {
