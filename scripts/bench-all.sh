@@ -13,7 +13,7 @@
 # The header of each script names the tools that it needs.
 set -euo pipefail
 
-parts=(server memory agent xds envoy console events go python java node takeover spring sessions gateway audit data small medium large million)
+parts=(server memory agent xds envoy console events go python java node takeover pools spring sessions gateway audit data small medium large million)
 
 part_server() { scripts/bench.sh --results "$results/server" --docs; }
 part_memory() { PATH="$(dirname "$ETCD_BIN"):$PATH" scripts/isolated.sh scripts/memory.sh; }
@@ -25,6 +25,7 @@ part_events() { scripts/events.py; }
 part_java() { clients/java/bench.sh; }
 part_node() { scripts/bench-node.sh; }
 part_takeover() { scripts/bench-takeover.sh; }
+part_pools() { scripts/bench-pools.sh; }
 part_spring() { clients/java/bench.sh caches; }
 part_gateway() { PATH="$(scripts/install.sh debian wrk):$PATH" scripts/gateway.sh; }
 part_small() { scripts/sizing.py small; }

@@ -10,7 +10,10 @@ use anyhow::Result;
 use rustix::process::{Resource, Signal, getrlimit};
 use tenure_client::{Client, LockError, StopSignal, pool::Slot};
 use tenure_pool::Keys;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Mutex, MutexGuard, Notify, watch},
+    task::yield_now,
+};
 
 use crate::{
     child::{Signals, Tally, Witness, is_stop},
@@ -36,6 +39,7 @@ pub async fn run(client: &Client, witness: &Witness, args: cli::PoolRun) -> Resu
         args: &args,
         tally,
         open_files_max,
+        starting: Mutex::new(()),
         has_stop_signal: Cell::new(false),
         outcome: RefCell::new(None),
         is_done: Notify::new(),
@@ -83,6 +87,8 @@ struct Runner<'a> {
     tally: Tally,
     /// The limit that this process has inherited, and that its commands expect.
     open_files_max: Option<u64>,
+    /// Starting a process blocks the only thread. Many starts in a row would delay the renewals, and the deadlines of other commands.
+    starting: Mutex<()>,
     /// The commands have got that signal too. SIGTERM would interrupt their cleanup.
     has_stop_signal: Cell<bool>,
     /// Why the worker ends without a signal.
@@ -93,8 +99,13 @@ struct Runner<'a> {
 impl Runner<'_> {
     async fn work(&self, slot: Slot, stop: StopSignal) {
         let number = slot.number();
+        let turn = self.starting.lock().await;
+        yield_now().await;
+        if stop.is_set() {
+            return;
+        }
         let mut unfinished = Unfinished(Some(number));
-        let ended = self.execute(&slot, &stop).await;
+        let ended = self.execute(&slot, &stop, turn).await;
         unfinished.0 = None;
         match ended {
             Ok(_) if stop.is_set() => {}
@@ -123,7 +134,12 @@ impl Runner<'_> {
     }
 
     /// Also returns the signal for this process that has ended the command.
-    async fn execute(&self, slot: &Slot, stop: &StopSignal) -> Result<(ExitStatus, Option<Signal>)> {
+    async fn execute(
+        &self,
+        slot: &Slot,
+        stop: &StopSignal,
+        turn: MutexGuard<'_, ()>,
+    ) -> Result<(ExitStatus, Option<Signal>)> {
         self.note(&format!("working on slot {}, token {}", slot.number(), slot.token()));
         let mut signals = Signals::for_one_of_many()?;
         let lock = Keys::new(&self.args.pool.name).lock(slot.number());
@@ -133,6 +149,7 @@ impl Runner<'_> {
             .tally(&self.tally)
             .start()
             .await?;
+        drop(turn);
         tokio::select! {
             biased;
             ended = child.wait_or_stop(&mut signals) => return Ok(ended),
