@@ -344,15 +344,16 @@ class CommandWorker(Driver):
     """`tenure pool run`, whose commands print the events of a driver. It joins when it starts."""
 
     # A report starts no process, because that would add to the gap. `read` waits on a pipe that stays empty.
+    # The trap comes after the pipe, because Bash fails to run it while it parses a process substitution.
     _SCRIPT = r"""
         offset_ns=$1
         report() {
             printf '{"event": "%s", "slot": %d, "token": %d, "at_ns": %d}\n' \
                 "$1" "$TENURE_SLOT" "$TENURE_TOKEN" $((${EPOCHREALTIME/[.,]} * 1000 + offset_ns))
         }
+        exec <> <(:) 9>"$2/slot-$TENURE_SLOT"
         trap 'report slot_ended; exit' TERM
         report slot_started
-        exec <> <(:) 9>"$2/slot-$TENURE_SLOT"
         flock --nonblock 9
         [ $? != 1 ] || report slot_overlaps
         while :; do read -t 5; done
