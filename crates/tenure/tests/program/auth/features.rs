@@ -17,7 +17,7 @@ fn the_table_in_the_guide_lists_what_each_option_grants() {
     let guide = include_str!("../../../../../docs/reference/permissions.md");
     let table = guide.lines().skip_while(|line| !line.starts_with("| feature | option |")).skip(2);
     let rows: Vec<_> = table.take_while(|line| !line.is_empty()).map(|row| row.replace('`', "")).collect();
-    assert_eq!(rows.len(), 10);
+    assert_eq!(rows.len(), 12);
     for row in rows {
         let cells: Vec<_> = row.split('|').map(str::trim).collect();
         let [_, _, option, access, keys, _] = cells[..] else { panic!("{row}") };
