@@ -270,7 +270,7 @@ fn a_limited_user_is_told_what_was_not_checked() {
         assert_eq!(labels(&report["problems"], "name"), ["set_unreadable shop"]);
         assert_eq!(
             labels(&report["unchecked"], "area"),
-            ["denied services", "denied nodes", "denied jobs", "limited leases"]
+            ["denied services", "denied nodes", "denied jobs", "denied pools", "limited leases"]
         );
     });
 }
