@@ -2,6 +2,7 @@
 
 import json
 import tempfile
+import urllib.error
 import urllib.request
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -124,5 +125,10 @@ class Cluster:
 
 
 def _ready(member: Member) -> bool:
-    with urllib.request.urlopen(f"{member.metrics_url}/readyz", timeout=30):
-        return True
+    try:
+        with urllib.request.urlopen(f"{member.metrics_url}/readyz", timeout=30):
+            return True
+    except urllib.error.HTTPError as error:
+        # It has the response, whose socket would stay open.
+        error.close()
+        raise

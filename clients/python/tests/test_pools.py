@@ -17,6 +17,13 @@ import tenure
 from tenure import pools
 
 
+@pytest.fixture(autouse=True)
+def no_earlier_leases(server):
+    """These tests count leases, and earlier ones leave some to expire."""
+    with server.client() as client:
+        client._runner.block(client._core.revoke_unheld([lease.id for lease in client.leases()]))
+
+
 @pytest.fixture
 def threads():
     with ThreadPoolExecutor() as threads:
