@@ -162,7 +162,7 @@ impl WorkerOptions {
                     let ended = term.run(assignments, shutdown, self.session.close_timeout, work).await;
                     let id = session.id();
                     let cause = if session.is_safe() {
-                        Loss::Unclaimed { id }
+                        Loss::Gone { id }
                     } else {
                         Loss::Unanswered { id, last_error: None }
                     };
