@@ -304,7 +304,7 @@ fn bad_requests_are_refused_and_leave_nothing() {
 }
 
 #[test]
-#[ignore = "takes a minute; the stage `recipes` runs it"]
+#[ignore = "takes minutes; the stage `recipes` runs it"]
 fn the_largest_pool_works_and_refuses_one_more_worker() {
     simulate(async || {
         let cluster = TestCluster::start(1).await;
